@@ -1,5 +1,6 @@
 import { every, type Cancel, type Clock } from './environment.ts'
-import { meshMax, type Member, type Memberlist } from './memberlist.ts'
+import type { Member } from './member.ts'
+import { meshMax, type Memberlist } from './memberlist.ts'
 import type { Network } from './network.ts'
 
 /** Attempts to connect with an address that the user or the last run gave, or with a member. */

@@ -4,7 +4,7 @@ import type { EntityId } from '../model/entity-id.ts'
 import type { Entries, Entry } from '../model/reducer.ts'
 import { copyOf, refusalOf } from '../model/value.ts'
 import { pause, type Clock } from './environment.ts'
-import { isComplete, type Description, type Member } from './memberlist.ts'
+import { isComplete, type Description, type Member } from './member.ts'
 import type { NodeStore } from './node-store.ts'
 import type { Replicator } from './replicator.ts'
 import type {

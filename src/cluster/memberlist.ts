@@ -1,75 +1,10 @@
-import type { ChannelRole } from '../model/channel.ts'
 import type { EntityId } from '../model/entity-id.ts'
-import { nameFault } from '../model/name.ts'
 import type { Clock } from './environment.ts'
 import { FeedCopy, type Feed } from './feed.ts'
+import { isComplete, newMember, startedLater, type Description, type Member, type MemberRecord } from './member.ts'
 import type { Message, Suspicion } from './messages.ts'
 import type { Network } from './network.ts'
-import { emptyHash } from './segment.ts'
 import type { MemberStatus } from './views.ts'
-
-/** What a node tells about itself, as an entry of its own feed. */
-export interface Description {
-  readonly entity: EntityId
-  readonly name: string
-  /** Milliseconds since 1970, and more than at the last start: of two nodes of one entity, the one with the higher number started last. */
-  readonly incarnation: number
-  /** With the rule of each channel, which must be equal on all nodes. */
-  readonly channels: readonly (ChannelRole & { readonly rule: string })[]
-  readonly addresses: readonly string[]
-  /** It keeps nothing, so after a restart it will be another entity. */
-  readonly isTemporary?: boolean
-  /** What the program around the node tells of itself. Older nodes tell nothing. */
-  readonly facts?: Readonly<Record<string, string>>
-  /** Ended nodes of servers that were taken away. Every node drops them from its list. */
-  readonly forgets?: readonly string[]
-}
-
-/** One running node, or one that ran. A server that restarts is a new member with the same entity ID. */
-export interface Member {
-  readonly peer: string
-  feed: Feed
-  /** Undefined until its first message arrives. */
-  status: MemberStatus | undefined
-  statusAt: number
-  description: Description | undefined
-  /** Where discovery or a dial found it, the newest first. */
-  addresses: readonly string[]
-  isConnected: boolean
-  /** Whether it was connected before. */
-  wasConnected: boolean
-  /** When its last connection ended, or when it appeared. */
-  disconnectedAt: number
-  /** When the first and the last message arrived. */
-  appearedAt: number
-  heardAt: number
-  /** From its newest head. */
-  heartbeat: number
-  length: number
-  hash: Uint8Array
-  entries: number
-  /** How many newer heartbeats refute the suspicion. The first one can have been sent before the member died. */
-  heartbeatsToClear: number
-  /** When the status changes, unless a newer heartbeat arrives. */
-  deadline: number
-  /** It stopped and said that it would be back: its entries count until the deadline or until it is back. */
-  isReturning: boolean
-  /** The peers that miss it themselves. */
-  readonly accusers: Set<string>
-  /** When this node greets it, because it should have greeted this node. */
-  greetAt: number
-  /** Until then it must answer a greeting. */
-  answerBy: number
-  /** It did not answer a greeting. */
-  isSilent: boolean
-  /** Its host refuses connections: the process has ended, or a firewall is between. */
-  isRefused: boolean
-  /** It publishes more entries than this node stores. */
-  isIgnored: boolean
-  roundTripMs: number | undefined
-  /** How far its clock is ahead of that of this node. */
-  clockOffsetMs: number
-}
 
 const tickMs = 50
 /**
@@ -91,6 +26,8 @@ const removalMs = { usual: 86_400_000, temporary: 60_000 }
 const unheardMs = 60_000
 /** Two nodes of one entity are a conflict when the older one still runs so long after the newer one appeared. */
 const conflictMs = 1000
+/** Smaller differences of clocks change with each measurement. */
+const clockJitterMs = 2000
 /** All connect with each other, up to this number of members. */
 export const meshMax = 32
 
@@ -107,7 +44,7 @@ const greeted = { count: 2, every: 0.5, awaited: 0.6, answered: 0.65, refuted: 1
  * silent member is suspected, all nodes hear of the suspicion, and a newer heartbeat refutes it.
  */
 export class Memberlist {
-  readonly #members = new Map<string, Member>()
+  readonly #members = new Map<string, MemberRecord>()
   readonly #forgotten = new Set<string>()
   #nextGreetingAt = 0
   #nextTickAt = 0
@@ -164,7 +101,7 @@ export class Memberlist {
 
   /** Adds the member if it is new. */
   get(peer: string): Member {
-    return this.#members.get(peer) ?? this.#add(new FeedCopy(peer))
+    return this.#record(peer)
   }
 
   connections(): Member[] {
@@ -219,7 +156,7 @@ export class Memberlist {
 
   /** A genuine message arrived, directly or through other nodes. */
   hear({ peer, heartbeat, nextMs, length, hash, entries, leaves }: Message): void {
-    const member = this.get(peer)
+    const member = this.#record(peer)
     if (heartbeat <= member.heartbeat || member.feed === this.own) return
     const now = this.clock.now()
     if (member.status === undefined) member.appearedAt = now
@@ -248,9 +185,34 @@ export class Memberlist {
 
   /** A connected member greeted this node and will do so again, or it answered. */
   greeted(peer: string, isAnswer: boolean): void {
-    const member = this.get(peer)
+    const member = this.#record(peer)
     Object.assign(member, { answerBy: Number.POSITIVE_INFINITY, isSilent: false })
     if (!isAnswer) member.greetAt = this.clock.now() + greeted.awaited * this.minHeartbeatMs
+  }
+
+  /** A member answered a question, and told the time of its clock. Nodes of 0.2 do not tell it. */
+  answered(peer: string, roundTripMs: number, wallMs: number | undefined): void {
+    const member = this.#record(peer)
+    member.roundTripMs = Math.round(100 * roundTripMs) / 100
+    const offsetMs = wallMs === undefined ? 0 : wallMs + roundTripMs / 2 - this.clock.wallMs()
+    if (Math.abs(offsetMs - member.clockOffsetMs) > clockJitterMs) member.clockOffsetMs = offsetMs
+  }
+
+  /** The feed of a member does not count without a description. */
+  describe(peer: string, description: Description | undefined): void {
+    this.#record(peer).description = description
+  }
+
+  /** Notes how many entries a member has. This is no sign of life. */
+  counted(peer: string, entries: number): void {
+    this.#record(peer).entries = entries
+  }
+
+  /** Drops the copy of a member's feed, or begins to keep one again. */
+  ignore(peer: string, isIgnored: boolean): void {
+    const member = this.#record(peer)
+    member.isIgnored = isIgnored
+    if (isIgnored) member.feed = new FeedCopy(peer)
   }
 
   /** Whether some live members do not get the messages of a node with so many connections. */
@@ -266,25 +228,25 @@ export class Memberlist {
     const count = this.#knownCount
     const connectMs = count <= meshMax ? connectMsPerMember * count : 0
     const authorMs = this.clock.wallMs() - (this.find(peer)?.description?.incarnation ?? Number.POSITIVE_INFINITY)
-    const ownMs = this.clock.now() - this.get(this.own.peer).appearedAt
+    const ownMs = this.clock.now() - this.#record(this.own.peer).appearedAt
     return this.isPartial(connections) && Math.max(authorMs, ownMs) >= connectMs
   }
 
   found(peer: string, addresses: readonly string[]): void {
-    const member = this.get(peer)
+    const member = this.#record(peer)
     if (member.status === undefined) member.deadline = this.clock.now() + unheardMs
     member.addresses = [...new Set([...addresses, ...member.addresses])].slice(0, addressesMax)
   }
 
   connected(peer: string): void {
-    Object.assign(this.get(peer), { isConnected: true, wasConnected: true })
+    Object.assign(this.#record(peer), { isConnected: true, wasConnected: true })
   }
 
   /** `host` is the address from which the peer was connected. */
   disconnected(peer: string, host: string): void {
     this.#noticeStall()
     const now = this.clock.now()
-    const member = this.get(peer)
+    const member = this.#record(peer)
     Object.assign(member, {
       isConnected: false,
       roundTripMs: undefined,
@@ -335,36 +297,13 @@ export class Memberlist {
     return member.feed === this.own ? this.clock.now() : member.heardAt
   }
 
-  #add(feed: Feed): Member {
-    const now = this.clock.now()
-    const member: Member = {
-      peer: feed.peer,
-      feed,
-      status: undefined,
-      statusAt: now,
-      description: undefined,
-      addresses: [],
-      isConnected: false,
-      wasConnected: false,
-      disconnectedAt: now,
-      appearedAt: now,
-      heardAt: now,
-      heartbeat: 0,
-      length: 0,
-      hash: emptyHash,
-      entries: 0,
-      heartbeatsToClear: 0,
-      deadline: now + unheardMs,
-      isReturning: false,
-      accusers: new Set(),
-      greetAt: Number.POSITIVE_INFINITY,
-      answerBy: Number.POSITIVE_INFINITY,
-      isSilent: false,
-      isRefused: false,
-      isIgnored: false,
-      roundTripMs: undefined,
-      clockOffsetMs: 0,
-    }
+  #record(peer: string): MemberRecord {
+    return this.#members.get(peer) ?? this.#add(new FeedCopy(peer))
+  }
+
+  #add(feed: Feed): MemberRecord {
+    const member = newMember(feed, this.clock.now())
+    member.deadline += unheardMs
     this.#members.set(feed.peer, member)
     return member
   }
@@ -379,7 +318,7 @@ export class Memberlist {
   }
 
   /** This node misses a member itself. The others must hear of it, so that the member can refute it. */
-  #suspect(member: Member, forMs: number): void {
+  #suspect(member: MemberRecord, forMs: number): void {
     member.accusers.add(this.own.peer)
     if (member.status === 'suspect') {
       member.deadline = this.clock.now() + forMs
@@ -387,11 +326,11 @@ export class Memberlist {
     } else this.#become(member, 'suspect', forMs)
   }
 
-  #end(member: Member, status: 'dead' | 'left'): void {
+  #end(member: MemberRecord, status: 'dead' | 'left'): void {
     this.#become(member, status, member.description?.isTemporary === true ? removalMs.temporary : removalMs.usual)
   }
 
-  #become(member: Member, status: MemberStatus, forMs: number): void {
+  #become(member: MemberRecord, status: MemberStatus, forMs: number): void {
     const before = member.status
     member.status = status
     member.deadline = this.clock.now() + forMs
@@ -402,7 +341,7 @@ export class Memberlist {
   }
 
   /** A refused connection alone can come from a firewall. It proves the end of the process when no other node hears the member either. */
-  #endRefused(member: Member): void {
+  #endRefused(member: MemberRecord): void {
     if (!member.isRefused || member.isConnected || member.isReturning || member.status !== 'suspect') return
     if (member.accusers.size > 1 || this.live().length === 2) this.#end(member, 'dead')
   }
@@ -438,14 +377,14 @@ export class Memberlist {
     return [...after.sort(byPeer), ...before.sort(byPeer)].slice(0, greeted.count)
   }
 
-  #greet(member: Member): void {
+  #greet(member: MemberRecord): void {
     if (this.network.greet === undefined) return
     member.greetAt = Number.POSITIVE_INFINITY
     member.answerBy = Math.min(member.answerBy, this.clock.now() + greeted.answered * this.minHeartbeatMs)
     this.network.greet(member.peer)
   }
 
-  #expectGreeting(member: Member, hasStalled: boolean): void {
+  #expectGreeting(member: MemberRecord, hasStalled: boolean): void {
     const now = this.clock.now()
     if (hasStalled) member.answerBy = Math.max(member.answerBy, this.#recoversUntil)
     if (now >= member.greetAt) this.#greet(member)
@@ -459,37 +398,4 @@ export class Memberlist {
     }
     this.#greet(member)
   }
-}
-
-/** Checks a description, which can be anything. Undefined when it is malformed. */
-export function readDescription(value: unknown): Description | undefined {
-  const { entity, name, incarnation, channels, addresses, forgets = [], facts = {} } = (value ?? {}) as Partial<Description>
-  const isRole = ({ channel, publish, subscribe, rule }: Description['channels'][number]): boolean =>
-    nameFault(channel) === undefined && typeof publish === 'boolean' && typeof subscribe === 'boolean' && typeof rule === 'string'
-  const isValid =
-    typeof entity === 'string' &&
-    /^[0-9a-f:]{17}$/.test(entity) &&
-    nameFault(name) === undefined &&
-    Number.isSafeInteger(incarnation) &&
-    Array.isArray(channels) &&
-    channels.every(isRole) &&
-    Array.isArray(addresses) &&
-    addresses.every((address) => typeof address === 'string') &&
-    Array.isArray(forgets) &&
-    typeof facts === 'object' &&
-    Object.values(facts ?? [0]).every((fact) => typeof fact === 'string')
-  return isValid ? (value as Description) : undefined
-}
-
-/** Whether this node has all updates that the member is known to have published. */
-export function isComplete({ feed, length, heartbeat, hash }: Member): boolean {
-  if (feed.isBusy || feed.length < length) return false
-  const { head } = feed
-  // A machine that was set back to a snapshot publishes other updates under the same numbers.
-  return head === undefined || head.heartbeat >= heartbeat || (feed.length === length && Buffer.compare(head.hash, hash) === 0)
-}
-
-function startedLater(a: Member, b: Member): boolean {
-  const [first, second] = [a.description?.incarnation ?? 0, b.description?.incarnation ?? 0]
-  return first === second ? a.peer > b.peer : first > second
 }

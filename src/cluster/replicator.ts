@@ -2,11 +2,12 @@ import type { AnyChannel } from '../model/channel.ts'
 import { ClusterState, type StateHandlers } from '../model/cluster-state.ts'
 import { Dialler } from './dialler.ts'
 import { pause, runInSteps, type Cancel, type Clock } from './environment.ts'
-import { descriptionKey, FeedCopy, OwnFeed, type Feed } from './feed.ts'
+import { descriptionKey, OwnFeed, type Feed, type FeedCopy } from './feed.ts'
 import type { Identity } from './identity.ts'
 import { Isolation } from './isolation.ts'
-import { isComplete, Memberlist, readDescription, type Description, type Member } from './memberlist.ts'
 import { differingStates, encodeOrphans, learnOrphans } from './lasting.ts'
+import { isComplete, readDescription, type Description, type Member } from './member.ts'
+import { Memberlist } from './memberlist.ts'
 import { Head, Message, Question, Standing } from './messages.ts'
 import type { Network } from './network.ts'
 import type { Stored } from './segment.ts'
@@ -16,7 +17,6 @@ const batchMs = 10
 /** Larger messages are published without their updates. Each receiver then fetches them at its own pace. */
 const updatesMaxBytes = 256 * 1024
 const heartbeatsPerQuestion = 5
-const clockJitterMs = 2000
 /** More heartbeats than a node sends between a snapshot and the return to it. */
 const unknownHeartbeats = 1e9
 /** Near the limit, a server with more entries than the average cannot add names. So the others still can. */
@@ -137,7 +137,7 @@ export class Replicator {
   /** Publishes an entry, or withdraws it with undefined. The cluster state here has it at once. */
   set(channel: string, key: string, entry: Stored | undefined): void {
     this.own.set(channel, key, entry)
-    this.memberlist.get(this.own.peer).entries = this.own.entryCount
+    this.memberlist.counted(this.own.peer, this.own.entryCount)
     this.#refresh(this.own, channel, key)
     this.#commitSoon()
   }
@@ -183,9 +183,8 @@ export class Replicator {
       if (standing === undefined) {
         standing = Standing.decode(data)
         lastingParts = standing.lastingParts ?? 0
-        this.#compareClocks(peer, standing.wallMs, clock.now() - askedAt)
+        this.memberlist.answered(peer, clock.now() - askedAt, standing.wallMs)
         this.#noticeRollback(standing)
-        this.memberlist.get(peer).roundTripMs = Math.round(100 * (clock.now() - askedAt)) / 100
       } else if (lastingParts > 0) {
         lastingParts -= 1
         this.#learn(data, peer)
@@ -206,13 +205,6 @@ export class Replicator {
     const news = learnOrphans(this.states, part, this.#options.clock.wallMs())
     for (const { channel, key } of news) this.#options.onNewest(channel, key)
     if (news.length > 0) for (const { peer } of this.memberlist.connections()) if (peer !== from) this.fetch(peer)
-  }
-
-  /** Small differences change with each measurement, so they are left out. */
-  #compareClocks(peer: string, wallMs: number | undefined, roundTripMs: number): void {
-    const member = this.memberlist.get(peer)
-    const offsetMs = wallMs === undefined ? 0 : wallMs + roundTripMs / 2 - this.#options.clock.wallMs()
-    if (Math.abs(offsetMs - member.clockOffsetMs) > clockJitterMs) member.clockOffsetMs = offsetMs
   }
 
   /** Others know more of the own feed than this node when its machine was set back to a snapshot. They would ignore it. */
@@ -259,11 +251,11 @@ export class Replicator {
     if (member === undefined || description === undefined) return
     if (feed.entity !== description.entity) {
       // The entries of a feed belong to its entity: they end under the old one and begin under the new one.
-      member.description = undefined
+      this.memberlist.describe(feed.peer, undefined)
       if (feed.isActive) this.activate()
       feed.entity = description.entity
     }
-    member.description = description
+    this.memberlist.describe(feed.peer, description)
     // A copy is activated when it is complete.
     if (!feed.isBusy) this.activate()
     this.#options.onMember(member)
@@ -295,7 +287,7 @@ export class Replicator {
     if (neighbour === message.peer) this.memberlist.greeted(neighbour, true)
     // Another node can pass on the feed of a member that has died meanwhile. That is no sign of life.
     if (!isAnswer || neighbour === message.peer) this.memberlist.hear(message)
-    else member.entries = message.entries
+    else this.memberlist.counted(message.peer, message.entries)
     const feed = member.feed as FeedCopy
     if (feed.isBusy || this.#isOverLimit(member)) return true
     runInSteps(this.#options.clock, this.#extend(feed, message, isAnswer), () => {
@@ -331,8 +323,7 @@ export class Replicator {
     }
     const isOver = count > this.#options.entriesMax
     if (isOver === member.isIgnored) return isOver
-    member.isIgnored = isOver
-    if (isOver) member.feed = new FeedCopy(member.peer)
+    this.memberlist.ignore(member.peer, isOver)
     this.activate()
     return isOver
   }
