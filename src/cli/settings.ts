@@ -115,7 +115,7 @@ export const table = {
       'NUMBER',
       '250000',
       (text) => wholeNumber(text, 1, 10_000_000),
-      'How many states of all other servers this node stores, at some 900 bytes each. It ignores servers above that, and an alarm names them.',
+      'How many states the cluster can have, at some 900 bytes each. Near it, servers that have their share cannot add names, and an alarm names them.',
     ),
     logLevel: one(logLevels.join('|'), 'info', word(...logLevels), 'How much to log.'),
     logFormat: one(

@@ -175,7 +175,7 @@ export class Inspector {
     }))
     alarms.push(...this.replicator.isolation.reasons().map((reason) => ({ ...reason, entity: own.entity })))
     if (this.store.fault !== undefined) alarms.push({ kind: 'not-kept', entity: own.entity, sentence: this.store.fault })
-    for (const member of this.replicator.full().filter(({ isIgnored }) => !isIgnored)) {
+    for (const member of this.replicator.full()) {
       const name = member.feed === own && this.refusedName !== undefined ? `, such as ${this.refusedName}` : ''
       const sentence =
         `${placeOf(member)} publishes more than its share of the ${this.entriesMax} entries that the cluster can have. It cannot add names${name}; ` +
@@ -187,7 +187,7 @@ export class Inspector {
     for (const member of memberlist.live()) {
       const { isIgnored, entries, description } = member
       if (isIgnored) {
-        const sentence = `The states of ${placeOf(member)} are ignored: it publishes ${entries} entries, and this node stores at most ${this.entriesMax} of all other servers.`
+        const sentence = `The states of ${placeOf(member)} are ignored: it publishes ${entries} entries, and entries_max of this server is ${this.entriesMax}. Give all servers the same, higher one.`
         alarms.push({ kind: 'entry-limit', entity: description?.entity ?? own.entity, sentence })
       }
       if (description === undefined) continue

@@ -220,7 +220,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     const fault = keyFaultOf(channel, key)
     if (fault !== undefined) throw invalid(`"${key.slice(0, 40)}" is not a key of ${channel.name}: ${fault}`)
     const published = publishable(channel, value)
-    if (replicator.own.get(channel.name, key) === undefined && replicator.full().some(({ feed }) => feed === replicator.own)) {
+    if (!replicator.hasRoomFor(channel.name, key)) {
       inspector.refusedName ??= key
       throw new LampfieldError('limit-reached', `this server cannot add ${key}: the cluster has too many entries (entries_max)`)
     }

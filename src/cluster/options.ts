@@ -55,7 +55,10 @@ export interface NodeOptions {
    * stands still for 2 of them is not. Default 1000.
    */
   readonly heartbeatMs?: number
-  /** How many entries of all other nodes together this node stores, at some 900 bytes each. It ignores nodes above that. Default 250,000. */
+  /**
+   * How many entries the cluster can have, at some 900 bytes each. From 90 % of it on, a node that has its share cannot add names. Smaller
+   * nodes still can, so a node stores up to twice as many. It ignores a node that alone has more than this. Default 250,000.
+   */
   readonly entriesMax?: number
   /** Default: silent. */
   readonly log?: Log

@@ -1,6 +1,7 @@
 import type { AnyChannel } from '../model/channel.ts'
 import { ClusterState, type StateHandlers } from '../model/cluster-state.ts'
 import { Dialler } from './dialler.ts'
+import { fullMembers, isTooLarge } from './entry-limit.ts'
 import { pause, runInSteps, type Cancel, type Clock } from './environment.ts'
 import { descriptionKey, OwnFeed, type Feed, type FeedCopy } from './feed.ts'
 import type { Identity } from './identity.ts'
@@ -19,8 +20,6 @@ const updatesMaxBytes = 256 * 1024
 const heartbeatsPerQuestion = 5
 /** More heartbeats than a node sends between a snapshot and the return to it. */
 const unknownHeartbeats = 1e9
-/** Near the limit, a server with more entries than the average cannot add names. So the others still can. */
-const fullShare = 0.9
 /** When an answer stands still for this time, the next peer is asked as well. */
 const patienceMs = 500
 
@@ -31,7 +30,7 @@ export interface ReplicatorOptions extends StateHandlers {
   readonly heartbeatMs: number
   /** All channels of this node. */
   readonly channels: readonly AnyChannel[]
-  /** How many entries the feeds of all other members can have together. */
+  /** How many entries the cluster can have. */
   readonly entriesMax: number
   /** Whether it looks for other nodes on the local network. */
   readonly isSearching?: boolean
@@ -148,11 +147,15 @@ export class Replicator {
     return this.memberlist.all().reduce((newest, { feed }) => Math.max(newest, feed.get(channel, key)?.[1] ?? 0), known)
   }
 
-  /** The members that cannot add names: the cluster has nearly as many entries as a node stores, and they publish more than the average. */
+  /** The members that cannot add names. */
   full(): Member[] {
-    const live = this.memberlist.live()
-    const total = live.reduce((sum, { entries }) => sum + entries, 0)
-    return total < fullShare * this.#options.entriesMax ? [] : live.filter(({ entries }) => entries >= total / live.length)
+    return fullMembers(this.memberlist.live(), this.#options.entriesMax)
+  }
+
+  /** Whether the limit of entries lets this node set a key. A lasting key that another node has set is no new name. */
+  hasRoomFor(channel: string, key: string): boolean {
+    if (this.own.get(channel, key) !== undefined || !this.full().some(({ feed }) => feed === this.own)) return true
+    return this.states.get(channel)?.newest(key) !== undefined && this.own.entryCount < this.#options.entriesMax
   }
 
   describe(description: Description): void {
@@ -314,14 +317,10 @@ export class Replicator {
     return message.peer === neighbour || this.own.identity.verify(message.peer, Head.encode(message), message.signature)
   }
 
-  /** Ignores a member as long as its entries and those of all others together are too many. */
+  /** Ignores a member as long as it has too many entries. */
   #isOverLimit(member: Member): boolean {
-    let count = member.entries
-    for (const other of this.memberlist.all()) {
-      const hasEnded = other.status === 'dead' || other.status === 'left'
-      if (other !== member && other.feed !== this.own && !other.isIgnored && !hasEnded) count += other.entries
-    }
-    const isOver = count > this.#options.entriesMax
+    const others = this.memberlist.all().filter((other) => other !== member && other.feed !== this.own)
+    const isOver = isTooLarge(member, others, this.#options.entriesMax)
     if (isOver === member.isIgnored) return isOver
     this.memberlist.ignore(member.peer, isOver)
     this.activate()

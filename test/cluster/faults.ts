@@ -147,7 +147,7 @@ const faults: readonly Fault[] = [
   {
     name: 'a server can add names beyond the limit of entries',
     invariant: 10,
-    find: 'replicator.full().some(({ feed }) => feed === replicator.own)',
+    find: '!replicator.hasRoomFor(channel.name, key)',
     replace: 'false',
   },
   {

@@ -1,0 +1,27 @@
+/**
+ * The limit of entries. Each node keeps it by refusing new names of its own, so that no lamp is lost. Others ignore a node only if that fails,
+ * because it has a higher limit or is of release 0.2.
+ */
+import type { Member } from './member.ts'
+
+/** From this part of the limit on, a server that has its share cannot add names. */
+const fullPart = 0.9
+/** Servers below their share still add names then, and so do both sides of a cut. Either stays below this multiple of the limit. */
+const overdraft = 2
+
+const totalOf = (members: readonly Member[]): number => members.reduce((sum, { entries }) => sum + entries, 0)
+
+/** Those of the live members that cannot add names. */
+export function fullMembers(live: readonly Member[], entriesMax: number): Member[] {
+  const stored = live.filter(({ isIgnored }) => !isIgnored)
+  const room = fullPart * entriesMax
+  return totalOf(stored) < room ? [] : stored.filter(({ entries }) => entries >= room / stored.length)
+}
+
+/** Whether a member has too many entries to be stored beside those of the others. The largest ones give way. */
+export function isTooLarge(member: Member, others: readonly Member[], entriesMax: number): boolean {
+  const preferred = others.filter(
+    ({ isIgnored, status, entries }) => !isIgnored && status !== 'dead' && status !== 'left' && entries <= member.entries,
+  )
+  return member.entries > entriesMax || member.entries + totalOf(preferred) > overdraft * entriesMax
+}
