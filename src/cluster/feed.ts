@@ -287,18 +287,22 @@ export class FeedCopy extends Feed {
   /** Returns false when an update is malformed. Only a faulty node signs such a one. */
   *#extend(head: SignedHead, added: readonly Uint8Array[], isHistory: boolean): Steps<boolean> {
     const changed = new Map<string, Key>()
+    // The hash then covers nothing of this copy. If the author's machine was set back to a snapshot, it neither copies nor withdraws these keys.
+    const unproven = head.oldStart >= this.current.length ? [...this.keys()] : []
     for (const update of added) {
       if (isBoundary(head, this.current)) [this.old, this.current] = [this.current, new Segment(this.current.length)]
-      const keys = this.current.apply(update)
+      const { keys, areNew = false } = this.current.apply(update) ?? {}
       if (keys === undefined) return false
-      // The author copies entries during a compaction. That changes nothing.
-      const news = keys.filter((key) => this.old === undefined || this.old.textOf(...key) !== this.current.textOf(...key))
+      // The author copies entries during a compaction, which changes nothing. A key that returns to its old text does.
+      const { old, current } = this
+      const news = old !== undefined && areNew ? keys.filter((key) => old.textOf(...key) !== current.textOf(...key)) : keys
       if (isHistory) for (const key of news) changed.set(idOf(...key), key)
       yield isHistory ? [] : news
     }
     if (head.start === head.oldStart) this.old = undefined
     this.head = head
     for (const key of changed.values()) yield [key]
+    for (const key of unproven) if (key !== undefined && this.textOf(...key) === undefined) yield [key]
     return true
   }
 

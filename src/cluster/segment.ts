@@ -72,10 +72,12 @@ export class Segment {
     return update
   }
 
-  /** Applies an update of the author and returns the keys that it wrote, or undefined when the update is malformed. */
-  apply(update: Uint8Array): Key[] | undefined {
+  /** Applies an update of the author. Returns the keys that it wrote and whether all are new in this segment, or undefined when it is malformed. */
+  apply(update: Uint8Array): { readonly keys: readonly Key[]; readonly areNew: boolean } | undefined {
     const keys: Key[] = []
+    let areNew = true
     this.#document.once('afterTransaction', (transaction: Y.Transaction) => {
+      areNew = transaction.deleteSet.clients.size === 0
       for (const [map, names] of transaction.changed) {
         for (const name of names) if (name !== null) keys.push([Y.findRootTypeKey(map), name])
       }
@@ -86,7 +88,7 @@ export class Segment {
       return undefined
     }
     this.#append(update)
-    return keys
+    return { keys, areNew }
   }
 
   /** The updates from the number `first` on, as of now. */

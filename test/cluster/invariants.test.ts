@@ -161,6 +161,19 @@ test('invariant 7: names that come and go take no memory, and new servers do not
   expect(c!.node.stats()['bytes_in']).toBeLessThan(50_000)
 })
 
+test('invariant 8: no lamp of a large server sticks while it goes on and off for long', async () => {
+  const [cluster, a, b] = await createCluster(2)
+  for (let device = 0; device < 500; device += 1) void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+  const record = recordOf(b!)
+  // These are enough changes for several compactions. With one time, each value is equal to an earlier one.
+  const states = Array.from({ length: 3000 }, (_, change) => (change % 2 === 0 ? 'INUSE' : undefined))
+  for (const state of states) {
+    void (state === undefined ? a!.node.unset('device_state', lamp) : a!.node.set('device_state', lamp, state, { time: 1 }))
+    await cluster.pass(20)
+  }
+  expect(record.length).toBe(states.length)
+})
+
 test('invariant 8: a thousand of the largest values arrive, and later changes too', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const notes = defineChannel({ name: 'notes', value: (value): value is string => typeof value === 'string' })
