@@ -48,6 +48,8 @@ export interface MemberRecord {
   length: number
   hash: Uint8Array
   entries: number
+  /** The newest heartbeat that all nodes forwarded. It has reached its accusers too. */
+  forwardedHeartbeat: number
   /** How many newer heartbeats refute the suspicion. The first one can have been sent before the member died. */
   heartbeatsToClear: number
   /** When the status changes, unless a newer heartbeat arrives. */
@@ -88,6 +90,7 @@ export const newMember = (feed: Feed, now: number): MemberRecord => ({
   length: 0,
   hash: emptyHash,
   entries: 0,
+  forwardedHeartbeat: 0,
   heartbeatsToClear: 0,
   deadline: now,
   isReturning: false,

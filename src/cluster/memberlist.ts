@@ -11,7 +11,7 @@ const tickMs = 50
  * A member is suspected after the time of so many heartbeats. With a connection two can be lost, because its neighbours on the ring of greetings notice its
  * silence earlier.
  */
-const silentHeartbeats = { connected: 3.3, other: 2.5 }
+const silentHeartbeats = { connected: 3.15, other: 2.5 }
 /** A tick that comes this late shows that this process stood still and could not receive heartbeats. */
 const stallMs = 300
 /** After a stall the others have three times as long to be heard again, and at most this time, because they may have closed their connections. */
@@ -172,13 +172,21 @@ export class Memberlist {
     }
   }
 
+  /** Notes the suspicions of a published message, and whether it refutes those of its author. */
+  hearGossip({ peer, heartbeat, connections, suspects }: Message): void {
+    const author = this.#members.get(peer)
+    if (author !== undefined && connections === 0) author.forwardedHeartbeat = Math.max(author.forwardedHeartbeat, heartbeat)
+    for (const suspicion of suspects) this.#hearSuspicion(suspicion, peer)
+  }
+
   /** Another node misses a member. All wait for the same time, in which the member can refute it. */
-  hearSuspicion({ peer, heartbeat }: Suspicion, accuser: string): void {
+  #hearSuspicion({ peer, heartbeat }: Suspicion, accuser: string): void {
     const member = this.#members.get(peer)
     if (member === undefined || member.feed === this.own) return
     member.accusers.add(accuser)
-    // This node heard more of the member than the accuser.
-    if (member.status === 'alive' && member.heartbeat > heartbeat) return
+    // The refutation can arrive first. A newer heartbeat alone is none: each question and answer has one that only one node hears.
+    const isJustHeard = this.clock.now() - member.heardAt < greeted.every * this.minHeartbeatMs
+    if (member.status === 'alive' && (isJustHeard ? member.heartbeat : member.forwardedHeartbeat) > heartbeat) return
     if (member.status === 'alive') this.#become(member, 'suspect', this.#refutedMs)
     this.#endRefused(member)
   }

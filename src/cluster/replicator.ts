@@ -273,11 +273,10 @@ export class Replicator {
       return false
     }
     if (!this.#receive(message, neighbour, false)) return false
-    for (const suspicion of message.suspects) {
-      if (suspicion.peer === this.own.peer) {
-        this.#isRefuting = true
-        this.#commitSoon()
-      } else this.memberlist.hearSuspicion(suspicion, message.peer)
+    this.memberlist.hearGossip(message)
+    if (message.suspects.some(({ peer }) => peer === this.own.peer)) {
+      this.#isRefuting = true
+      this.#commitSoon()
     }
     return message.signature.length > 0 && this.memberlist.needsForwarding(message)
   }

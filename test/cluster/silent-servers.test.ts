@@ -64,3 +64,20 @@ test('servers that lose half of the cluster at once drop all of it within 6 s', 
   const isSeen = (): boolean => others.every(({ node }) => node.list('device_state').length === others.length)
   expect(await cluster.until(isSeen, 6000, 10)).toBeDefined()
 })
+
+test.for([10, 32])('%i servers drop a silent one within 3 s, also after "check" ran on it', async (count) => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const servers = [...(await cluster.add(count))]
+  await cluster.settle(60_000)
+  for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
+  for (let round = 0; round < 5; round += 1) {
+    await cluster.pass(5000 + 1000 * cluster.random())
+    const failing = servers.pop()!
+    // Now each of the others has heard another heartbeat of it.
+    await cluster.letRun(failing.node.check())
+    await cluster.letRun(servers[0]!.node.check())
+    failing.kill({ power: true })
+    const isDropped = (): boolean => servers.every(({ node }) => node.get('device_state', failing.name) === undefined)
+    expect(await cluster.until(isDropped, 3000, 10)).toBeDefined()
+  }
+})
