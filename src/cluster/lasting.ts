@@ -1,4 +1,4 @@
-import type { ClusterState } from '../model/cluster-state.ts'
+import { unsetMax, type ClusterState } from '../model/cluster-state.ts'
 import type { Entry } from '../model/reducer.ts'
 import type { Clock } from './environment.ts'
 import type { Feed } from './feed.ts'
@@ -18,10 +18,11 @@ interface Publisher {
 
 /** With the largest values a part has 1.2 MB. */
 const valuesPerPart = 100
-/** A server that was away for a shorter time learns that a key was unset. After a longer one it can bring the old value back. */
-const unsetMs = 86_400_000
-/** Of more unset keys than this in a channel, the first ones are forgotten earlier. */
-const unsetMax = 10_000
+/**
+ * So long an unset key is remembered. A server that was away for longer can bring the old value back. Above the limit of such keys the time
+ * suffices only for the running servers.
+ */
+const unsetMs = { usual: 86_400_000, surplus: 10_000 }
 
 /** The channels in which another node remembers something else. */
 export const differingStates = (states: States, remembered: readonly { channel: string; digest: number }[]): ClusterState[] =>
@@ -44,8 +45,11 @@ export function encodeOrphans(states: readonly ClusterState[]): Uint8Array[] {
 export function learnOrphans(states: States, part: Uint8Array, wallMs: number): { readonly channel: string; readonly key: string }[] {
   return LastingValues.decode(part).filter(({ channel, key, entry: json }) => {
     const { entity, value, time } = JSON.parse(json) as Entry
-    const isValid = typeof entity === 'string' && Number.isFinite(time) && !(value === null && wallMs - time > unsetMs)
-    return isValid && states.get(channel)?.remember(key, { entity, value, time }) === true
+    const state = states.get(channel)
+    if (state === undefined || typeof entity !== 'string' || !Number.isFinite(time)) return false
+    // Otherwise nodes would tell each other for ever what they have just forgotten.
+    const isForgotten = value === null && state.get(key) === undefined && (wallMs - time > unsetMs.usual || state.unset.size >= unsetMax)
+    return !isForgotten && state.remember(key, { entity, value, time })
   })
 }
 
@@ -53,11 +57,9 @@ export function learnOrphans(states: States, part: Uint8Array, wallMs: number): 
 export function tidyUnset(publisher: Publisher, store: NodeStore, clock: Clock): void {
   for (const state of publisher.states.values()) {
     const { channel, unset } = state
-    let surplus = unset.size - unsetMax
     for (const key of unset) {
       const { time, entity } = state.newest(key)!
-      const isOver = surplus > 0 || clock.wallMs() - time > unsetMs
-      surplus -= 1
+      const isOver = clock.wallMs() - time > unsetMs[unset.size > unsetMax ? 'surplus' : 'usual']
       if ((isOver || entity !== publisher.own.entity) && publisher.own.get(channel.name, key) !== undefined) {
         publisher.set(channel.name, key, undefined)
         void store.keepEntry(channel, key, undefined).catch(() => {})

@@ -70,14 +70,14 @@ export class NodeStore {
     })
   }
 
-  /** The newest entries of lasting keys that other nodes set, as far as they are newer than those of this node. */
+  /** The newest entries of lasting keys that other nodes set, unless those of this node are newer. */
   takeNewest(): { readonly channel: string; readonly key: string; readonly entry: Entry }[] {
     return [...this.#saved].flatMap(([name, entry]) => {
       const [, channel = '', key = ''] = /^newest\/([^/]+)\/(.+)$/s.exec(name) ?? []
       if (channel === '') return []
       const [value, time, entity] = entry as [unknown, number, EntityId]
       const [, ownTime = -1] = (this.#saved.get(`entry/${channel}/${key}`) ?? []) as Partial<Stored>
-      return time > ownTime ? { channel, key, entry: { value, time, entity } } : []
+      return time >= ownTime ? { channel, key, entry: { value, time, entity } } : []
     })
   }
 

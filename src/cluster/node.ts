@@ -550,11 +550,12 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       },
       onNewest: (channel, key) => {
         const newest = replicator.states.get(channel)!.newest(key)!
-        // What this node set itself is on disk already.
-        if (newest.entity !== replicator.own.entity) store.keepNewest(channels.get(channel)!.channel, key, newest)
+        // What this node publishes itself is on disk already.
+        const isOwn = newest.entity === replicator.own.entity && replicator.own.get(channel, key)?.[1] === newest.time
+        if (!isOwn) store.keepNewest(channels.get(channel)!.channel, key, newest)
       },
       onMember: (member) => this.#reportMember(member),
-      onHeartbeat: () => this.#onHeartbeat(),
+      onUpkeep: () => this.#upkeep(),
     })
     const inspector = new Inspector(replicator, store, clock, entriesMax)
     return { entity: '', incarnation: 0, store, network, replicator, inspector, ending: new AbortController() }
@@ -613,7 +614,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     replicator.describe(forgets.length === 0 ? about : { ...about, forgets })
   }
 
-  #onHeartbeat(): void {
+  #upkeep(): void {
     const running = this.#active
     this.#describe(running)
     this.#reportAlarms(running)

@@ -36,8 +36,8 @@ export interface ReplicatorOptions extends StateHandlers {
   readonly isSearching?: boolean
   /** The status of a member changed, or it has a new description. */
   readonly onMember: (member: Member) => void
-  /** Called before the first message and before each heartbeat. */
-  readonly onHeartbeat: () => void
+  /** Called before the first message, and then as often as an idle node sends heartbeats. */
+  readonly onUpkeep: () => void
 }
 
 /**
@@ -62,13 +62,16 @@ export class Replicator {
   #signedAt = Number.NEGATIVE_INFINITY
   /** Another node suspects this one. */
   #isRefuting = false
-  #heartbeatCount = 0
+  #upkeepCount = 0
   #cancelHeartbeat: Cancel = () => {}
+  #cancelUpkeep: Cancel = () => {}
 
   /** Peers to ask for missing updates, and peers that have not answered yet. */
   readonly #toAsk = new Set<string>()
   readonly #asked = new Set<string>()
   #isAsking = false
+  #neighbourTurn = 0
+  #cancelComparison: Cancel = () => {}
   /** What each member knew of the lasting keys when it asked last. */
   readonly #compared = new WeakMap<Member, string>()
   /** When the last part of an answer arrived. */
@@ -114,7 +117,7 @@ export class Replicator {
       onObstacle: (obstacle) => this.isolation.note(obstacle),
     })
     this.#isPublishing = true
-    this.#options.onHeartbeat()
+    this.#upkeep()
     this.memberlist.start()
     this.dialler.start()
     this.#commit()
@@ -128,6 +131,8 @@ export class Replicator {
     }
     this.#isPublishing = false
     this.#cancelHeartbeat()
+    this.#cancelUpkeep()
+    this.#cancelComparison()
     this.memberlist.stop()
     this.dialler.stop()
     await this.#options.network.stop()
@@ -231,6 +236,13 @@ export class Replicator {
     runInSteps(this.#options.clock, this.#refreshAll(changed), () => {
       this.#changing = this.#changing.filter((feed) => !changed.includes(feed))
     })
+    if (changed.some(({ isActive }) => !isActive)) this.#compareSoon()
+  }
+
+  /** The last lasting values of a feed that has ceased to count can have reached only some nodes. They pass them on once it has ended there too. */
+  #compareSoon(): void {
+    this.#cancelComparison()
+    if (this.#isPublishing) this.#cancelComparison = this.#options.clock.after(this.#options.heartbeatMs / 2, () => this.#askNeighbour())
   }
 
   *#refreshAll(feeds: readonly Feed[]): Generator<void> {
@@ -399,12 +411,19 @@ export class Replicator {
     this.#options.clock.after(0, () => this.#commit())
   }
 
-  /** Asks another neighbour now and then, so that people see present round trips. */
-  #measure(): void {
-    this.#heartbeatCount += 1
-    const connections = this.memberlist.connections()
-    const next = connections[Math.floor(this.#heartbeatCount / heartbeatsPerQuestion) % connections.length]
-    if (next !== undefined && this.#heartbeatCount % heartbeatsPerQuestion === 0) this.fetch(next.peer)
+  /** It has a timer of its own, because a node that publishes changes all the time sends no heartbeats. */
+  #upkeep(): void {
+    this.#cancelUpkeep = this.#options.clock.after(this.memberlist.heartbeatMs, () => this.#upkeep())
+    this.#options.onUpkeep()
+    this.#upkeepCount += 1
+    if (this.#upkeepCount % heartbeatsPerQuestion === 0) this.#askNeighbour()
+  }
+
+  /** Compares lasting values and clocks with another neighbour each time, and measures the round trip. */
+  #askNeighbour(): void {
+    const neighbours = this.memberlist.connections().filter(({ status }) => status === 'alive')
+    this.#neighbourTurn += 1
+    if (neighbours.length > 0) this.fetch(neighbours[this.#neighbourTurn % neighbours.length]!.peer)
   }
 
   /** Some messages are always signed, so that the others can pass on the feed of this node to a new one. */
@@ -420,16 +439,12 @@ export class Replicator {
 
   /** Every message is also a heartbeat. A separate heartbeat follows only when nothing else was published. */
   #publish(message: Message): void {
-    const { network, clock, onHeartbeat } = this.#options
+    const { network, clock } = this.#options
     if (message.signature.length > 0) this.#signedAt = clock.now()
     this.#isRefuting = false
     const data = Message.encode(message)
     network.publish(data.length > updatesMaxBytes ? Message.encode({ ...message, first: message.length, updates: [] }) : data)
     this.#cancelHeartbeat()
-    this.#cancelHeartbeat = clock.after(this.memberlist.heartbeatMs, () => {
-      onHeartbeat()
-      this.#measure()
-      this.#commit()
-    })
+    this.#cancelHeartbeat = clock.after(this.memberlist.heartbeatMs, () => this.#commit())
   }
 }

@@ -21,6 +21,9 @@ export interface StateHandlers {
   onNewest(channel: string, key: string): void
 }
 
+/** Of more unset keys than this in a channel, the first ones are forgotten early. */
+export const unsetMax = 10_000
+
 interface Cell {
   publishers: readonly Publisher[]
   value: unknown
@@ -45,7 +48,7 @@ export class ClusterState {
   /** Values of other nodes that do not count here. */
   readonly refusals: Refusals
   #snapshot: ReadonlyMap<string, unknown> | undefined
-  #digest = 0
+  readonly #digests = { set: 0, unset: 0 }
 
   constructor(
     readonly channel: AnyChannel,
@@ -79,9 +82,9 @@ export class ClusterState {
     }
   }
 
-  /** Equal on nodes that know the same newest entries of all lasting keys. */
+  /** Equal on nodes that know the same newest entries of all lasting keys. At the limit each node has forgotten other unset ones, so they are left out. */
   get digest(): number {
-    return this.#digest >>> 0
+    return (this.#digests.set ^ (this.unset.size < unsetMax ? this.#digests.unset : 0)) >>> 0
   }
 
   /** The entries that count for a key. */
@@ -146,7 +149,7 @@ export class ClusterState {
   /** Forgets that a lasting key was unset. */
   forget(key: string): void {
     if (!this.unset.delete(key)) return
-    this.#digest ^= digestOf(key, this.newest(key))
+    this.#digests.unset ^= digestOf(key, this.newest(key))
     this.#cells.delete(key)
     this.#lasting.delete(key)
   }
@@ -164,7 +167,7 @@ export class ClusterState {
     for (const entry of entries) if (cell.newest === undefined || isNewer(reducer, entry, cell.newest)) cell.newest = entry
     const { newest } = cell
     if (newest === before || newest === undefined) return false
-    this.#digest ^= digestOf(key, before) ^ digestOf(key, newest)
+    for (const entry of [before, newest]) this.#digests[entry?.value === null ? 'unset' : 'set'] ^= digestOf(key, entry)
     const isUnset = newest.value === null
     cell.value = this.refusals.reduce(key, isUnset ? [] : [newest])
     this.#cells.set(key, cell)

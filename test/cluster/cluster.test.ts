@@ -174,3 +174,86 @@ test('a node can take another entity ID while the disk is full, and writes it wh
   expect((await cluster.letRun(a!.node.check())).alarms).toEqual([])
   expect(disk.get('entity')).toBe('02:00:00:00:99:99')
 })
+
+test('at the limit a server keeps its lamps when it fills its share, or returns from a cut with more', async () => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [a, b, c] = await cluster.add(3, { entriesMax: 100, latestDevices: ['Custom:night'] })
+  await cluster.settle()
+  const fill = async ({ name, node }: VirtualServer): Promise<void> => {
+    for (let device = 0; device < 200; device += 1) await node.set('device_state', `PJSIP/${name}-${device}`, 'INUSE').catch(() => {})
+    await cluster.pass(2000)
+  }
+  const shown = (): number[] => [a!, b!].map(({ name }) => c!.node.list('device_state', `PJSIP/${name}-*`).length)
+  await fill(a!)
+  await fill(b!)
+  expect(shown()).toEqual([90, 30])
+  cluster.hub.partition(['server2'])
+  await cluster.pass(10_000)
+  await fill(b!)
+  cluster.hub.heal()
+  await cluster.pass(5000)
+  expect(shown()).toEqual([90, 90])
+  // A night switch that the cluster has is no new name.
+  await c!.node.set('device_state', 'Custom:night', 'INUSE')
+  await cluster.pass(100)
+  await a!.node.set('device_state', 'Custom:night', 'NOT_INUSE')
+  await cluster.pass(100)
+  expect(c!.node.get('device_state', 'Custom:night')).toBe('NOT_INUSE')
+})
+
+test('servers with a higher limit cannot fill the memory of another one together, and a small one stays', async () => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [small, ...large] = await cluster.add(6)
+  const [reader] = await cluster.add(1, { entriesMax: 50 })
+  await cluster.settle()
+  for (const { name, node } of large)
+    for (let device = 0; device < 50; device += 1) void node.set('device_state', `${name}/${device}`, 'INUSE')
+  await cluster.pass(3000)
+  void small!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+  await cluster.pass(3000)
+  expect(reader!.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
+  expect(reader!.node.list('device_state')).toHaveLength(51)
+})
+
+test('a server whose lamps change all the time still raises alarms', async () => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [a, b] = await cluster.add(2)
+  await cluster.settle()
+  await cluster.pass(1000)
+  const alarms: string[] = []
+  a!.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
+  b!.clockOffsetMs = 600_000
+  for (let change = 0; change < 40; change += 1) {
+    void a!.node.set('device_state', 'PJSIP/alice', change % 2 === 0 ? 'INUSE' : 'RINGING')
+    await cluster.pass(250)
+  }
+  expect(alarms).toEqual(['clock-differs'])
+})
+
+test.each([0, 1, 2, 3])(
+  'a machine that is set back leaves no lamp on a server that knew %i more changes than the others',
+  async (count) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, , c] = await cluster.add(3)
+    await cluster.settle()
+    const change = async (from: number, to: number): Promise<void> => {
+      for (let device = from; device < to; device += 1) {
+        void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
+        await cluster.pass(20)
+      }
+    }
+    await change(0, 5)
+    cluster.hub.partition(['server2'])
+    await change(5, 5 + count)
+    a!.kill()
+    cluster.hub.pause('server3')
+    await cluster.pass(5000)
+    cluster.hub.heal()
+    a!.isSetBack = true
+    await a!.start()
+    await cluster.pass(5000)
+    cluster.hub.resume('server3')
+    await cluster.pass(10_000)
+    expect(c!.node.list('device_state')).toEqual([])
+  },
+)

@@ -129,7 +129,7 @@ const faults: readonly Fault[] = [
   {
     name: 'the newest value of another server is not on disk',
     invariant: 2,
-    find: 'if (newest.entity !== replicator.own.entity) store.keepNewest',
+    find: 'if (!isOwn) store.keepNewest',
     replace: 'if (false) store.keepNewest',
   },
   {

@@ -12,7 +12,9 @@ const settledMs = 2000
 export const foundMs = 12_000
 /** A node shows the entries of a dead or unreachable one for at most this time. */
 const staleMs = 5000
-/** A node that starts gets the values of dead servers within this time, because another one must take them over first. */
+/** A node that stood still gives the others 3.5 s to be heard again, and then 1.65 s to refute its suspicion. That is so much longer. */
+const recoveryMs = 500
+/** Two nodes that can reach each other know the same lasting values within this time, also where others must pass them on. */
 const lastingMs = 12_000
 /** Up to this share of lost packets, no healthy server is dropped. A value can arrive later. */
 const lossMax = 0.02
@@ -57,6 +59,8 @@ export class Server {
   /** After a planned stop its entries count until then, and these nodes must show no change. */
   heldUntil = 0
   heldFor: readonly Server[] = []
+  /** When it set or withdrew many devices of calls at once. */
+  readonly burstsAt: number[] = []
   readonly published = new Map<string, Publication[]>()
   /** By key and entity. */
   shown = new Map<string, Map<string, Publication>>()
@@ -290,6 +294,7 @@ export class Invariants {
     const near = [...server.published.values()].flat().filter((each) => Math.abs(each.from - from) < 100)
     return (
       near.length <= backlogMax &&
+      !server.burstsAt.some((burstAt) => Math.abs(burstAt - from) < 100) &&
       this.#rivals(server, from - foundMs).length === 0 &&
       this.#isSettled(viewer, server, settledMs + at - from)
     )
@@ -362,7 +367,12 @@ export class Invariants {
       for (const { server, value, to } of cell.values()) {
         const { isReachable, since } = this.#relation(viewer, server)
         const goneAt = Math.max(server.heldUntil, server.endedAt, server.suspendedAt)
-        const endedAt = Math.max(this.#continuedAt, since, isReachable ? Math.max(to, this.#lostAt('any')) : goneAt)
+        const endedAt = Math.max(
+          this.#continuedAt,
+          viewer.continuedAt + recoveryMs,
+          since,
+          isReachable ? Math.max(to, this.#lostAt('any')) : goneAt,
+        )
         if (now - endedAt > staleMs && this.#rivals(server).length === 0)
           this.#fail(5, viewer, id, `it still shows ${textOf(value)} of ${server.name}, which ended`)
       }

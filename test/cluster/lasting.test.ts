@@ -112,3 +112,50 @@ test('a value that was set during a cut reaches the other side, although its ser
   expect(await cluster.until(() => messagesOf(c!) === 1, 15_000)).toBeDefined()
   expect(await cluster.until(() => messagesOf(d!) === 1, 200)).toBeDefined()
 })
+
+test('the last value of a dying server, which only one other server got, reaches all of them', async () => {
+  const [cluster, a, ...others] = await createCluster(8)
+  await cluster.pass(20_000)
+  for (const { name } of others.slice(1)) cluster.hub.cut('server1', name)
+  void a!.node.set('device_state', night, 'INUSE')
+  await cluster.pass(20)
+  a!.kill({ power: true })
+  expect(others.filter((server) => nightOf(server) === 'INUSE')).toHaveLength(1)
+  expect(await cluster.until(() => others.every((server) => nightOf(server) === 'INUSE'), 4000)).toBeDefined()
+})
+
+test('a server that got its own value back after its disk was lost keeps it again', async () => {
+  const [cluster, a, b] = await createCluster(2)
+  void a!.node.set('device_state', night, 'INUSE')
+  await cluster.pass(1000)
+  a!.kill()
+  await cluster.pass(5000)
+  a!.disk.clear()
+  await a!.start()
+  await cluster.pass(5000)
+  for (const server of [a!, b!]) server.kill()
+  await a!.start()
+  expect(nightOf(a!)).toBe('INUSE')
+})
+
+test('invariant 7: servers come to rest after many lasting names have come and gone on both sides of a cut', async () => {
+  const [cluster, ...servers] = await createCluster(3)
+  cluster.hub.partition(['server1'])
+  for (let number = 0; number < 8000; number += 1) {
+    for (const { name, node } of servers) {
+      void node.set('mwi', `${number}@${name}`, counts(1))
+      void node.unset('mwi', `${number}@${name}`)
+    }
+    if (number % 100 === 0) await cluster.pass(100)
+  }
+  cluster.hub.heal()
+  await cluster.pass(30_000)
+  const bytes = (): number => servers[0]!.node.stats()['bytes_in']!
+  const before = bytes()
+  await cluster.pass(20_000)
+  expect(bytes() - before).toBeLessThan(20_000)
+  for (const { node, disk } of servers) {
+    expect(node.list('mwi')).toEqual([])
+    expect(disk.size).toBeLessThan(10_100)
+  }
+})

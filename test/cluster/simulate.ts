@@ -55,7 +55,9 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
   async function makeCalls(server: Server): Promise<void> {
     log(server.name, 'makes calls')
     const names = Array.from({ length: 150 }, () => `${callPrefix}${(callCount += 1)}`)
-    for (const name of names) void server.node.set('device_state', name, 'INUSE')
+    server.burstsAt.push(clock.now())
+    // Another server can just have reached the limit of entries.
+    for (const name of names) server.node.set('device_state', name, 'INUSE').catch(() => {})
     await pass(2)
     for (const name of names) if (server.status === 'running') void server.node.unset('device_state', name)
   }
