@@ -54,10 +54,14 @@ export abstract class Feed implements Publisher {
     return readEntry(this.textOf(channel, key))
   }
 
-  /** Undefined stands for a key that was copied already. Near the end of a compaction these are many, and the caller may want to pause. */
+  /**
+   * Undefined stands for a key that was copied already. Near the end of a compaction these are many, and the caller may want to pause. The old
+   * segment comes first, so that no key is missed that is copied during a pause.
+   */
   *keys(): Generator<Key | undefined> {
-    yield* this.current.keys()
-    for (const key of this.old?.keys() ?? []) yield this.current.textOf(...key) === undefined ? key : undefined
+    const { old, current } = this
+    for (const key of old?.keys() ?? []) yield current.textOf(...key) === undefined ? key : undefined
+    yield* current.keys()
   }
 
   /** Whether other nodes would accept it from this one. */

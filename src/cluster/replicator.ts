@@ -54,8 +54,8 @@ export class Replicator {
   #isPublishing = false
   /** The feeds that count. */
   #active = new Set<Feed>()
-  /** Feeds that began or ceased to count, and whose keys are still being computed. */
-  #changing: Feed[] = []
+  /** Feeds that began or ceased to count, and whose keys are still being computed: once for each such change. */
+  readonly #changing: Feed[] = []
 
   #isCommitDue = false
   #committedAt = Number.NEGATIVE_INFINITY
@@ -232,9 +232,9 @@ export class Replicator {
     if (changed.length === 0) return
     this.#active = active
     for (const feed of changed) feed.isActive = active.has(feed)
-    this.#changing = [...this.#changing, ...changed]
+    this.#changing.push(...changed)
     runInSteps(this.#options.clock, this.#refreshAll(changed), () => {
-      this.#changing = this.#changing.filter((feed) => !changed.includes(feed))
+      for (const feed of changed) this.#changing.splice(this.#changing.indexOf(feed), 1)
     })
     if (changed.some(({ isActive }) => !isActive)) this.#compareSoon()
   }
@@ -315,9 +315,11 @@ export class Replicator {
   }
 
   *#extend(feed: FeedCopy, message: Message, isAnswer: boolean): Generator<void> {
+    // The feed can cease to count between two steps. The keys that it has lost until then must still leave the cluster state.
+    const counted = feed.isActive || this.#changing.includes(feed)
     for (const keys of feed.receive(message, isAnswer)) {
       for (const [channel, key] of keys ?? []) {
-        if (feed.isActive || this.#changing.includes(feed) || channel === descriptionKey[0]) this.#refresh(feed, channel, key)
+        if (counted || channel === descriptionKey[0]) this.#refresh(feed, channel, key)
       }
       yield
     }

@@ -112,6 +112,25 @@ test('invariant 5: the states of a server end with it', async () => {
   expect(await cluster.until(() => stateOf(c!, 'server2') === undefined, 5000)).toBeDefined()
 })
 
+test('invariant 5: no lamp stays when a server ends while a slow one catches up with it', async () => {
+  for (let endMs = 0; endMs < 1000; endMs += 100) {
+    const [cluster, a, b] = await createCluster(2)
+    const devices = Array.from({ length: 300 }, (_, device) => `PJSIP/${device}`)
+    for (const device of devices) void a!.node.set('device_state', device, 'INUSE')
+    await cluster.pass(100)
+    b!.workMs = 1
+    cluster.hub.loss = 1
+    for (const device of devices) void a!.node.unset('device_state', device)
+    await cluster.pass(20)
+    cluster.hub.loss = 0
+    void a!.node.set('device_state', lamp, 'INUSE')
+    await cluster.pass(endMs)
+    await a!.stop()
+    await cluster.pass(5000)
+    expect(b!.node.list('device_state').length, `after ${endMs} ms`).toBe(0)
+  }
+})
+
 test('invariant 6: a member cannot change what another one published', async () => {
   const [cluster, victim, attacker, c] = await createCluster(3)
   void victim!.node.set('device_state', lamp, 'RINGING')
@@ -172,6 +191,26 @@ test('invariant 8: no lamp of a large server sticks while it goes on and off for
     await cluster.pass(20)
   }
   expect(record.length).toBe(states.length)
+})
+
+test('invariant 8: slow new servers get all lamps of a large and busy one', async () => {
+  const [cluster, a] = await createCluster(1)
+  let change = 0
+  const work = async (rounds: number): Promise<void> => {
+    for (let round = 0; round < rounds; round += 1) {
+      for (let count = 0; count < 5; count += 1) void a!.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
+      await cluster.pass(20)
+    }
+  }
+  for (let device = 0; device < 1000; device += 1) void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+  // Some of them join during a compaction.
+  for (let start = 0; start < 30; start += 1) {
+    const [b] = await cluster.add(1)
+    b!.workMs = 0.1
+    await work(53)
+    expect(b!.node.list('device_state').length).toBe(1000)
+    await b!.stop()
+  }
 })
 
 test('invariant 8: a thousand of the largest values arrive, and later changes too', async () => {

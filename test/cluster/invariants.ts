@@ -163,6 +163,7 @@ export class Invariants {
 
   /** The server ended. */
   end(server: Server, returnMs = 0): void {
+    this.check()
     server.heldUntil = this.#now + returnMs
     server.heldFor = returnMs > 0 ? this.servers.filter((viewer) => viewer !== server && this.#isSettled(viewer, server)) : []
     server.status = 'down'
