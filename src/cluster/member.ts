@@ -60,6 +60,8 @@ export interface MemberRecord {
   readonly accusers: Set<string>
   /** When this node greets it, because it should have greeted this node. */
   greetAt: number
+  /** When this node greets it, because its heartbeats are missing. */
+  overdueAt: number
   /** Until then it must answer a greeting. */
   answerBy: number
   /** It did not answer a greeting. */
@@ -96,6 +98,7 @@ export const newMember = (feed: Feed, now: number): MemberRecord => ({
   isReturning: false,
   accusers: new Set(),
   greetAt: Number.POSITIVE_INFINITY,
+  overdueAt: Number.POSITIVE_INFINITY,
   answerBy: Number.POSITIVE_INFINITY,
   isSilent: false,
   isRefused: false,

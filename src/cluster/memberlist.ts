@@ -8,10 +8,10 @@ import type { MemberStatus } from './views.ts'
 
 const tickMs = 50
 /**
- * A member is suspected after the time of so many heartbeats. With a connection two can be lost, because its neighbours on the ring of greetings notice its
- * silence earlier.
+ * A member is suspected after the time of so many heartbeats. A connected one is greeted before, when it is overdue. If it answers, only its
+ * heartbeats got lost.
  */
-const silentHeartbeats = { connected: 3.15, other: 2.5 }
+const silentHeartbeats = { overdue: 2.2, connected: 3.9, other: 2.5 }
 /** A tick that comes this late shows that this process stood still and could not receive heartbeats. */
 const stallMs = 300
 /** After a stall the others have three times as long to be heard again, and at most this time, because they may have closed their connections. */
@@ -33,11 +33,11 @@ export const meshMax = 32
 
 /**
  * Each member exchanges greetings with the next two on a ring of its connections. So each has at least two neighbours that miss it soon, and the
- * cost does not grow with the cluster. All times are parts of the shortest heartbeat. A member is suspected 0.65 after the first greeting that it does
- * not answer, and dead 1.65 later. So a silent one is dropped within 3. One that stands still for 2 is not dropped, even if that greeting was lost
- * before, and TCP repeated it too late.
+ * cost does not grow with the cluster. All times are parts of the shortest heartbeat. A member is suspected 0.8 after the first greeting that it does
+ * not answer, and dead 1.65 later. So a silent one is dropped within 3. One that stands still for 2 is not dropped, even if TCP must repeat both that
+ * greeting and the answer.
  */
-const greeted = { count: 2, every: 0.5, awaited: 0.6, answered: 0.65, refuted: 1.65 }
+const greeted = { count: 2, every: 0.4, awaited: 0.5, answered: 0.8, refuted: 1.65 }
 
 /**
  * The only list of nodes, and the only place that decides which of them are alive. It follows SWIM, with heartbeats in place of pings: a
@@ -168,6 +168,7 @@ export class Memberlist {
       this.#suspect(member, this.#refutedMs)
     } else {
       member.heartbeatsToClear = 0
+      member.overdueAt = now + silentHeartbeats.overdue * nextMs
       this.#become(member, 'alive', silentHeartbeats[member.isConnected ? 'connected' : 'other'] * nextMs)
     }
   }
@@ -185,7 +186,7 @@ export class Memberlist {
     if (member === undefined || member.feed === this.own) return
     member.accusers.add(accuser)
     // The refutation can arrive first. A newer heartbeat alone is none: each question and answer has one that only one node hears.
-    const isJustHeard = this.clock.now() - member.heardAt < greeted.every * this.minHeartbeatMs
+    const isJustHeard = this.clock.now() - member.heardAt < greeted.awaited * this.minHeartbeatMs
     if (member.status === 'alive' && (isJustHeard ? member.heartbeat : member.forwardedHeartbeat) > heartbeat) return
     if (member.status === 'alive') this.#become(member, 'suspect', this.#refutedMs)
     this.#endRefused(member)
@@ -395,7 +396,9 @@ export class Memberlist {
   #expectGreeting(member: MemberRecord, hasStalled: boolean): void {
     const now = this.clock.now()
     if (hasStalled) member.answerBy = Math.max(member.answerBy, this.#recoversUntil)
-    if (now >= member.greetAt) this.#greet(member)
+    const isOverdue = now >= member.overdueAt && member.isConnected && member.status === 'alive'
+    if (isOverdue) member.overdueAt = Number.POSITIVE_INFINITY
+    if (isOverdue || now >= member.greetAt) this.#greet(member)
     if (now < member.answerBy) return
     member.answerBy = Number.POSITIVE_INFINITY
     if (member.status === 'alive') {

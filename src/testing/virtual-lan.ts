@@ -263,7 +263,10 @@ export class VirtualNetwork implements Network {
   }
 
   #open(to: VirtualNetwork): void {
-    if (this.connections.has(to.peer)) return
+    const known = this.connections.get(to.peer)?.to
+    if (known === to) return
+    // A machine that was set back to a snapshot has the same key, and resets its old connections.
+    if (known !== undefined) this.lose(known)
     this.connections.set(to.peer, { to, since: this.lan.clock.now() })
     this.#choose()
     this.lan.host(this.name).run(() => this.handlers?.onConnect(to.peer))
@@ -300,10 +303,13 @@ export class VirtualNetwork implements Network {
   }
 
   #receive(data: Uint8Array, id: number, neighbour: VirtualNetwork): void {
-    if (this.#seen.has(id) || !this.isConnected(neighbour)) return
+    if (this.handlers === undefined) return
+    // TCP answers data with a reset when this end has closed the connection.
+    if (!this.isConnected(neighbour)) return this.lan.deliver(this, neighbour, () => this.isConnected(neighbour) || neighbour.lose(this))
+    if (this.#seen.has(id)) return
     this.#seen.add(id)
     this.#bytesIn += data.length
-    if (!this.handlers!.onMessage(data, neighbour.peer)) return
+    if (!this.handlers.onMessage(data, neighbour.peer)) return
     const others = [...this.connections.values()].filter(({ to }) => to !== neighbour && (this.#chosen.has(to) || to.#chosen.has(this)))
     this.#send(data, id, others)
   }
@@ -315,10 +321,10 @@ export class VirtualNetwork implements Network {
       const fail = (): void => reject(new Error('no answer'))
       this.#after(3000, fail)
       const answer = (): void => {
-        if (to.handlers === undefined) return reject(new Error('it has stopped'))
-        const parts = [...to.handlers.onRequest(this.peer, data)]
-        // A process that has ended meanwhile gets no answer.
-        this.lan.deliver(to, this, () => this.handlers !== undefined && resolve(parts), fail)
+        if (!to.isConnected(this)) return reject(new Error('it has closed the connection'))
+        const parts = [...to.handlers!.onRequest(this.peer, data)]
+        // A process that has ended meanwhile, or has closed the connection, gets no answer.
+        this.lan.deliver(to, this, () => (this.isConnected(to) ? resolve(parts) : this.handlers !== undefined && fail()), fail)
       }
       this.lan.deliver(this, to, answer, fail)
     })

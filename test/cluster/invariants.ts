@@ -226,7 +226,9 @@ export class Invariants {
     for (const viewer of live)
       for (const { key } of viewer.node.list('device_state', `${callPrefix}*`))
         this.#fail(1, viewer, key, 'it is still there, and it was withdrawn')
-    const counting = live.filter((server) => !this.#rivals(server).some(({ incarnation }) => incarnation > server.incarnation))
+    const counting = live.filter(
+      (server) => !live.some(({ entity, incarnation }) => entity === server.entity && incarnation > server.incarnation),
+    )
     const ids = new Set(live.flatMap(({ published }) => [...published.keys()]))
     for (const id of ids) {
       if (isLasting(id)) {
@@ -243,6 +245,14 @@ export class Invariants {
         const [shown, expected] = [viewer.node.get(channel, key), reduce(id, entries)]
         if (textOf(shown) !== textOf(expected)) this.#fail(1, viewer, id, `it shows ${textOf(shown)} in place of ${textOf(expected)}`)
       }
+    }
+  }
+
+  /** All nodes had time to drop a server that has ended, and that reported this device. */
+  checkDropped(ended: Server, device: string): void {
+    for (const viewer of this.servers.filter(({ status }) => status === 'running')) {
+      const { entries } = viewer.node.explain('device_state', device)
+      if (entries.some(({ name, counted }) => name === ended.name && counted)) this.#fail(5, viewer, ended.name, 'it still counts')
     }
   }
 
@@ -355,7 +365,9 @@ export class Invariants {
       for (const [id, { time, since }] of server.lasting) if (since < now - lastingMs) this.#checkLasting(viewer, id, time)
     }
     for (const server of this.servers) {
-      if (this.#rivals(server).length > 0 || !this.#isSettled(viewer, server)) continue
+      // A slow machine goes through the names of calls up to three times: to drop them, to replace them, and to count the feed again.
+      const workMs = server.burstsAt.length > 0 ? 3 * entriesMax * viewer.virtual.workMs : 0
+      if (this.#rivals(server).length > 0 || !this.#isSettled(viewer, server, settledMs + workMs)) continue
       for (const id of server.published.keys()) {
         if (isLasting(id)) continue
         const current = server.current(id)

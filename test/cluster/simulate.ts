@@ -15,6 +15,10 @@ const keys = [
 /** A few entries of one server, with the overwritten values that it may keep, take less on the network and in memory. */
 const bytesMax = 4500
 
+/** The values that outlived their servers. */
+const lastingBytesMax = 1000
+const silentMs = 3000
+
 export interface SimulationOptions {
   readonly size?: number
   readonly steps?: number
@@ -62,14 +66,21 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
     for (const name of names) if (server.status === 'running') void server.node.unset('device_state', name)
   }
 
-  /** A program that does not withdraw its names reaches the limit of entries. No other entry may suffer. */
+  /** A program that does not withdraw its names reaches the limit of entries, and another one fills its share. No other entry may suffer. */
   async function leak(server: Server): Promise<void> {
     log(server.name, 'reaches the limit of entries')
     hasLeaked = true
     const names = Array.from({ length: 2 * entriesMax }, () => `${callPrefix}${(callCount += 1)}`)
-    for (const name of names) server.node.set('device_state', name, 'INUSE').catch(() => {})
-    await pass(3000)
-    for (const name of names) void server.node.unset('device_state', name)
+    const second = pick(servers.filter(({ status }) => status === 'running'))
+    for (const [{ node, burstsAt }, count] of [
+      [server, names.length],
+      [second, 100],
+    ] as const) {
+      burstsAt.push(clock.now())
+      for (const name of names.slice(0, count)) node.set('device_state', name, 'INUSE').catch(() => {})
+      await pass(1500)
+    }
+    for (const { node } of [server, second]) for (const name of names) void node.unset('device_state', name)
   }
 
   /** A wrong clock, which can also jump while a node runs. */
@@ -217,6 +228,21 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
     }
   }
 
+  // All drop a silent server within 3 seconds, although each one has heard another heartbeat of it.
+  if (live.length > 1) {
+    const [failing] = live.splice(Math.floor(random() * live.length), 1) as [Server]
+    set(failing, 'device_state PJSIP/0', 'RINGING')
+    await pass(random() * 1000)
+    void failing.node.check()
+    await pass(50)
+    log(failing.name, 'ends: power failure')
+    invariants.end(failing)
+    failing.virtual.kill({ power: true })
+    await pass(silentMs)
+    invariants.checkDropped(failing, 'PJSIP/0')
+    await pass(2000)
+  }
+
   // A new server gets everything, and not much more than the live entries.
   const areHostile = random() < 0.5
   if (areHostile) for (const { virtual } of live) garble(virtual)
@@ -226,7 +252,7 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
   await pass(3000)
   invariants.checkEnd()
   const bytes = newcomer.node.stats()['bytes_in']!
-  if (!areHostile && bytes > bytesMax * live.length)
+  if (!areHostile && bytes > bytesMax * live.length + lastingBytesMax)
     throw new AssertionError({ message: `invariant 7: a new server gets ${bytes} bytes from ${live.length} others` })
 }
 
