@@ -49,6 +49,25 @@ export class Lan {
   }
 }
 
+/** A container with the network that Docker gives it for "-p 4001:4001". It needs `nft`. */
+export function containerOn(life: Lifetime, host: string): string {
+  const container = `${host}-container`
+  ip(`netns add ${container}`)
+  life.onTestFinished(() => ip(`netns delete ${container}`))
+  ip(`-n ${host} link add docker0 up type veth peer name eth0 address 02:42:ac:11:00:02 netns ${container}`)
+  ip(`-n ${host} address add 172.17.0.1/16 dev docker0`)
+  ip(`-n ${container} address add 172.17.0.2/16 dev eth0`)
+  ip(`-n ${container} link set lo up`)
+  ip(`-n ${container} link set eth0 up`)
+  ip(`-n ${container} route add default via 172.17.0.1`)
+  const inHost = (...command: string[]): void => void execFileSync('ip', ['netns', 'exec', host, ...command])
+  inHost('sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
+  const published = 'chain prerouting { type nat hook prerouting priority -100; iifname eth0 tcp dport 4001 dnat to 172.17.0.2; };'
+  const hidden = 'chain postrouting { type nat hook postrouting priority 100; oifname eth0 masquerade; };'
+  inHost('nft', `table ip nat { ${published} ${hidden} }`)
+  return container
+}
+
 /** Runs `ip` of iproute2. */
 export function ip(command: string): void {
   execFileSync('ip', command.split(' '), { stdio: ['ignore', 'ignore', 'pipe'] })

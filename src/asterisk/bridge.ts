@@ -1,4 +1,5 @@
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
+import { dockerAddresses } from '../cluster/identity.ts'
 import type { Node } from '../cluster/node.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import { matcher } from '../model/name.ts'
@@ -91,11 +92,14 @@ export class Bridge {
   #wasRefused = false
   /** Asterisk has just started, and will ask for the devices of others. It has been told them already. */
   #hasBegun = false
-  /** Event packages that Asterisk must be told when the node runs. */
+  /** Event packages that Asterisk must be told as soon as that is possible. */
   readonly #due = new Set<EventPackage>()
   readonly #problems = new Map<Problem, string>()
   /** The entity ID of Asterisk, known from its first report. */
   #entity: EntityId | undefined
+  /** Entity IDs that the Asterisk of another server can have too. The node does not take them. */
+  readonly #sharedEntities = dockerAddresses()
+  #isSettled = false
   #heardMs = 0
   /** When Asterisk must have published again. */
   #dueMs = Number.POSITIVE_INFINITY
@@ -153,8 +157,10 @@ export class Bridge {
     this.#isRunning = true
     this.#devices.start()
     this.#mailboxes.start()
-    for (const event of this.#due) this.#tellAll(event)
+    this.#tellDue()
     this.#cancelSettle = this.#clock.after(settleMs, () => {
+      this.#isSettled = true
+      this.#tellDue()
       this.#devices.settle()
       this.#mailboxes.settle()
     })
@@ -326,10 +332,17 @@ export class Bridge {
 
   /** Tells Asterisk all states of others, with new publications. */
   #tellAll(event: EventPackage): void {
-    if (!this.#isRunning) this.#due.add(event)
-    if (!this.#isRunning || (this.#entity ?? this.#options.node.entity) !== this.#options.node.entity) return
+    // In a container, only the first report shows which entity ID Asterisk takes for its own.
+    const awaitsEntity = this.#entity === undefined && this.#sharedEntities.length > 0 && !this.#isSettled
+    if (!this.#isRunning || awaitsEntity) return void this.#due.add(event)
+    this.#due.delete(event)
+    if (this.#problems.has('entity')) return
     this.#publishers[event].open()
     this.#statesOf(event).tellAll()
+  }
+
+  #tellDue(): void {
+    for (const event of this.#due) this.#tellAll(event)
   }
 
   #statesOf(event: EventPackage): Devices | Mailboxes {
@@ -370,6 +383,7 @@ export class Bridge {
    */
   #take(event: EventPackage, message: StateMessage, begins: boolean): void {
     if (!this.#isEntity(message.eid)) return
+    this.#tellDue()
     if (begins) {
       this.#statesOf(event).expectDump(true)
       if (event === 'asterisk-devicestate') {
@@ -394,8 +408,8 @@ export class Bridge {
   /** Whether Asterisk and this node are the same server. A node without a chosen entity ID takes that of Asterisk. */
   #isEntity(entity: EntityId): boolean {
     const { node, entityFixed = false, log } = this.#options
-    this.#entity = entity
-    if (entity === node.entity) {
+    this.#entity = this.#devices.asteriskEntity = entity
+    if (entity === node.entity || this.#sharedEntities.includes(entity)) {
       this.#setProblem('entity', undefined)
       return true
     }

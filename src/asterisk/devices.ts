@@ -4,6 +4,7 @@ import type { Node, SetOptions } from '../cluster/node.ts'
 import type { EntryView } from '../cluster/views.ts'
 import type { ChannelRole } from '../model/channel.ts'
 import type { DeviceState } from '../model/device-state.ts'
+import type { EntityId } from '../model/entity-id.ts'
 import { LampfieldError } from '../model/error.ts'
 import { Dump } from './dump.ts'
 import type { Journal } from './journal.ts'
@@ -61,6 +62,8 @@ export class Devices {
   readonly #listening = new AbortController()
   #roles: readonly ChannelRole[] | undefined
   #isSettled = false
+  /** Known from its first report. It differs from that of the node only in a container. */
+  asteriskEntity: EntityId | undefined
   received = 0
 
   constructor(options: DevicesOptions) {
@@ -93,12 +96,13 @@ export class Devices {
     const echo = this.#takeEcho(device, state)
     if (echo === 'more follow') return
     const isNews = echo === undefined && this.#own.get(device) !== known(state)
+    const isFirst = !this.#own.has(device)
     this.#note(device, state)
     const own = this.#entry(device)
     if (isLatest(device)) {
       // What Asterisk only repeats must keep its time, and a first report must be older than any other. Otherwise a server that restarts
       // would overrule the others.
-      const isOlder = dumped !== undefined && (own === state || (dumped.isOld && own !== undefined))
+      const isOlder = dumped !== undefined && own !== undefined && (own === state || dumped.isOld || (isFirst && this.#isOverruled(device)))
       if (isNews && !isOlder && state !== none) this.#publish(device, state, dumped !== undefined && own === undefined ? { time: 0 } : {})
       return this.#tellOwn(device, this.#latest(device) ?? state)
     }
@@ -232,9 +236,12 @@ export class Devices {
   }
 
   #send(name: string, device: string, state: DeviceState, delivered?: () => void): void {
-    const blank = name.indexOf(' ')
-    const eid = name === device ? this.#options.node.entity : name.slice(0, blank)
-    this.#options.publisher.publish(name, { type: 'devicestate', device, state, cachable: 1, eid }, delivered)
+    const { node, publisher } = this.#options
+    const entity = name === device ? node.entity : name.slice(0, name.indexOf(' '))
+    // The IDs of the node and of Asterisk change places, because another node can have that of Asterisk.
+    const own = this.asteriskEntity ?? node.entity
+    const eid = entity === node.entity ? own : entity === own ? node.entity : entity
+    publisher.publish(name, { type: 'devicestate', device, state, cachable: 1, eid }, delivered)
   }
 
   /** Withdraws what Asterisk was told before, by an earlier run too, and what no live server reports now. */
@@ -291,6 +298,12 @@ export class Devices {
     return this.#role?.subscribe === true ? this.#options.node.get('device_state', device) : undefined
   }
 
+  /** Whether another server set a device after this one. Asterisk then has the state that an earlier run of this node told it. */
+  #isOverruled(device: string): boolean {
+    const { node } = this.#options
+    return this.#role?.subscribe === true && node.explain('device_state', device).setBy !== node.entity
+  }
+
   #entries(): Iterable<EntryView<DeviceState>> {
     return this.#role?.subscribe === true ? this.#options.node.entries('device_state') : []
   }
@@ -330,11 +343,14 @@ export class Devices {
     }
   }
 
-  /** Publishes an own state of Asterisk as the entry of this node. Asterisk reports it again after a restart, so it is not written to disk. */
+  /**
+   * Publishes an own state of Asterisk as the entry of this node. Asterisk reports it again after a restart, but without its time. So it is written to
+   * disk only where the newest entry counts.
+   */
   #publish(device: string, state: DeviceState, options: SetOptions = {}): void {
-    const { node, log } = this.#options
+    const { node, log, isLatest } = this.#options
     const work: Promise<unknown> =
-      state === none ? node.unset('device_state', device) : node.set('device_state', device, state, { kept: false, ...options })
+      state === none ? node.unset('device_state', device) : node.set('device_state', device, state, { kept: isLatest(device), ...options })
     work.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error
       // The entry counts, and the node itself reports the trouble with its disk.

@@ -47,15 +47,15 @@ export function createIdentity(): Identity {
 
 /** The address of the first network interface that has one of its own, as Asterisk chooses its entity ID, or undefined. */
 export function interfaceEntityId(interfaces = networkInterfaces()): string | undefined {
+  const shared = new Set(['00:00:00:00:00:00', 'ff:ff:ff:ff:ff:ff', ...dockerAddresses(interfaces)])
+  return Object.values(interfaces)
+    .flatMap((infos = []) => infos.map(({ mac }) => mac))
+    .find((mac) => !shared.has(mac))
+}
+
+/** The hardware addresses that Docker made from the IPv4 addresses of this container. A container on another host has the same ones. */
+export function dockerAddresses(interfaces = networkInterfaces()): string[] {
+  const hex = (part: string): string => Number(part).toString(16).padStart(2, '0')
   const infos = Object.values(interfaces).flatMap((each) => each ?? [])
-  // Docker makes the address of a container from its IPv4 address, which a container on another host has, too.
-  const dockers = infos.map(
-    ({ address }) =>
-      `02:42:${address
-        .split('.')
-        .map((part) => Number(part).toString(16).padStart(2, '0'))
-        .join(':')}`,
-  )
-  const shared = new Set(['00:00:00:00:00:00', 'ff:ff:ff:ff:ff:ff', ...dockers])
-  return infos.map(({ mac }) => mac).find((mac) => !shared.has(mac))
+  return infos.filter(({ mac, address }) => mac === `02:42:${address.split('.').map(hex).join(':')}`).map(({ mac }) => mac)
 }

@@ -6,7 +6,7 @@ import { setTimeout } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { has, makeDirectory } from '../machine.ts'
 import type { Inside } from './inside.ts'
-import { ip, Lan } from '../lan.ts'
+import { containerOn, ip, Lan } from '../lan.ts'
 import { expectWithin, hasJoined, Server } from './site.ts'
 
 const parent = makeDirectory()
@@ -101,24 +101,7 @@ test('a network card that appears later is used', async (t) => {
 test('containers with one address and one MAC address, on two hosts, are two servers', async (t) => {
   if (!has('root', 'nft')) t.skip()
   const { hosts } = new Lan(t, 2)
-  const containers = hosts.map((host) => {
-    const container = `${host}-container`
-    ip(`netns add ${container}`)
-    t.onTestFinished(() => ip(`netns delete ${container}`))
-    // As Docker does it with "-p 4001:4001".
-    ip(`-n ${host} link add docker0 up type veth peer name eth0 address 02:42:ac:11:00:02 netns ${container}`)
-    ip(`-n ${host} address add 172.17.0.1/16 dev docker0`)
-    ip(`-n ${container} address add 172.17.0.2/16 dev eth0`)
-    ip(`-n ${container} link set lo up`)
-    ip(`-n ${container} link set eth0 up`)
-    ip(`-n ${container} route add default via 172.17.0.1`)
-    const inHost = (...command: string[]): void => void execFileSync('ip', ['netns', 'exec', host, ...command])
-    inHost('sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
-    const published = 'chain prerouting { type nat hook prerouting priority -100; iifname eth0 tcp dport 4001 dnat to 172.17.0.2; };'
-    const hidden = 'chain postrouting { type nat hook postrouting priority 100; oifname eth0 masquerade; };'
-    inHost('nft', `table ip nat { ${published} ${hidden} }`)
-    return container
-  })
+  const containers = hosts.map((host) => containerOn(t, host))
   // Each container has the same path, and this machine has it only once.
   const [directory, moved] = ['data', 'moved'].map((name) => join(parent, name)) as [string, string]
   const before = await Server.start(t, { host: containers[0]!, dataDirectory: directory })

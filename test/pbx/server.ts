@@ -180,11 +180,14 @@ export class PbxServer {
 const env = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', HOME: '/root' }
 
 /** Starts a server of each kind on one network. Asterisk runs on them, and Lampfield is installed but does not run. */
-export async function startPbxServers(life: Lifetime, kinds: readonly Kind[]): Promise<PbxServer[]> {
+export async function startPbxServers(
+  life: Lifetime,
+  kinds: readonly Kind[],
+  hosts: readonly string[] = new Lan(life, kinds.length).hosts,
+): Promise<PbxServer[]> {
   const program = (await bundle('src/cli/main.ts')).slice(repository.length)
   const roots: string[] = []
   for (const kind of kinds) roots.push(await unpacked(kind))
-  const { hosts } = new Lan(life, kinds.length)
   return Promise.all(
     kinds.map(async ({ files }, index) => {
       const name = `pbx${index + 1}`
