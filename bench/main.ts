@@ -74,8 +74,8 @@ const print = (text: string): void => void process.stdout.write(`${text}\n`)
 const progress = (text: string): void =>
   void process.stderr.write(`${String(Math.round((Date.now() - startedAt) / 1000)).padStart(4)} s  ${text}\n`)
 
-// The start of 30 nodes takes a minute, and that of real Asterisk servers two. Two revisions of Lampfield need no other products beside them.
-const unusual = [...(options.readme ? [] : ['asterisk', 'scale']), ...(options.against === undefined ? [] : ['versus'])]
+// The start of 30 nodes takes a minute, and real Asterisk servers and a million names two each. Two revisions of Lampfield need no other products beside them.
+const unusual = [...(options.readme ? [] : ['asterisk', 'names', 'scale']), ...(options.against === undefined ? [] : ['versus'])]
 const selected = pick(suites, options.only ?? Object.keys(suites).filter((name) => !unusual.includes(name)))
 const leftOut = new Map<string, string>()
 const compared = pick(products, options.product).filter(([name, { files = {} }]) => {

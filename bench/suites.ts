@@ -195,6 +195,30 @@ export const suites: Readonly<Record<string, Suite>> = {
     },
   },
 
+  names: {
+    title: 'One of 3 nodes sets and withdraws names that never return. The largest heap of a node, after a garbage collection',
+    async run(bench) {
+      await withNodes(bench, 3, async (cluster) => {
+        const [writer] = cluster.hosts
+        const calls = 10_000
+        let first = 0
+        for (const names of [calls, 1_000_000]) {
+          bench.progress(`${group(names)} names`)
+          for (; first < names; first += calls) await writer!.tell({ do: 'call', calls, first })
+          await writer!.tell({ do: 'set', key: `After/${names}`, value: 'BUSY' })
+          await cluster.expect(`After/${names}`, 'BUSY', [1, 2])
+          await sleep(3000)
+          const usages = await Promise.all(cluster.hosts.map((host) => host.tell({ do: 'usage' })))
+          bench.add(
+            'whole heap (MB)',
+            `after ${group(names)} withdrawn names`,
+            Math.max(...usages.map(({ heapBytes }) => heapBytes!)) / 1e6,
+          )
+        }
+      })
+    },
+  },
+
   scale: {
     title: 'What a node needs while nothing changes, with all nodes on this machine',
     async run(bench) {

@@ -11,6 +11,8 @@ export type Command =
   | { readonly do: 'change'; readonly key: string; readonly changes: number; readonly pauseMs: number }
   /** Changes the keys `Storm/<first>`, `Storm/<first + 1>` and so on in turn, in batches that leave time for other work. */
   | { readonly do: 'write'; readonly changes: number; readonly keys: number; readonly first: number }
+  /** Sets and withdraws the keys `Call/<first>`, `Call/<first + 1>` and so on. Only Lampfield withdraws keys here. */
+  | { readonly do: 'call'; readonly calls: number; readonly first: number }
   /** Answers when a key has this value. */
   | { readonly do: 'expect'; readonly key: string; readonly value: string | undefined }
   /** Answers when so many keys of storms have been seen. */
@@ -27,6 +29,7 @@ export interface Answer {
 }
 
 const storm = 'Storm/'
+const call = 'Call/'
 const states = ['INUSE', 'NOT_INUSE', 'RINGING'] as const
 const now = (): number => Number(process.hrtime.bigint()) / 1e6
 
@@ -38,6 +41,7 @@ let knownCount = 0
 let waiting: { readonly isMet: () => boolean; readonly resolve: (at: number) => void }[] = []
 
 function seen(key: string, value: string | undefined): void {
+  if (key.startsWith(call)) return
   if (key.startsWith(storm)) {
     const number = Number(key.slice(storm.length))
     if (known[number] === 1) return
@@ -83,6 +87,16 @@ async function run(command: Command): Promise<Partial<Answer>> {
         if (change % 500 === 499) await new Promise((resolve) => setImmediate(resolve))
       }
       return { at }
+    }
+    case 'call': {
+      // Each key lives long enough for the others to see it.
+      const atOnce = 200
+      for (let first = command.first; first < command.first + command.calls; first += atOnce) {
+        for (let number = first; number < first + atOnce; number += 1) publish(`${call}${number}`, 'INUSE')
+        await sleep(11)
+        for (let number = first; number < first + atOnce; number += 1) publish(`${call}${number}`, '')
+      }
+      return {}
     }
     case 'expect': {
       const { key, value } = command

@@ -19,6 +19,6 @@ export const lampfield: Product = {
     node.addEventListener('change', ({ detail }) => seen(detail.key, detail.after as DeviceState | undefined))
     node.addEventListener('member', () => seen('Contact', 'INUSE'), { once: true })
     await node.start()
-    return (key, value) => void node.set('device_state', key, value as DeviceState)
+    return (key, value) => void (value === '' ? node.unset('device_state', key) : node.set('device_state', key, value as DeviceState))
   },
 }
