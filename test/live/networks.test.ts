@@ -98,6 +98,17 @@ test('a network card that appears later is used', async (t) => {
   await expectWithin(8000, 'two servers meet on a card that appears later', Promise.all(servers.map((each) => each.until(hasJoined, 2))))
 })
 
+test('a server whose address changes is found again, also while its lamps change all the time', async (t) => {
+  const { hosts } = new Lan(t, 2)
+  const [moving, other] = await Promise.all(hosts.map((host) => Server.start(t, { host, mdns: true })))
+  await other!.until(hasJoined, 2)
+  await moving!.run(({ node }) => void setInterval(() => void node.set('device_state', 'PJSIP/alice', 'INUSE'), 200))
+  ip(`-n ${hosts[0]} address delete 10.77.0.1/24 dev eth0`)
+  ip(`-n ${hosts[0]} address add 10.77.0.9/24 dev eth0`)
+  await other!.until(({ node }) => node.members().some(({ connected, addresses }) => connected && addresses.join().includes('10.77.0.9')))
+  await other!.until(({ node }) => node.get('device_state', 'PJSIP/alice') === 'INUSE')
+})
+
 test('containers with one address and one MAC address, on two hosts, are two servers', async (t) => {
   if (!has('root', 'nft')) t.skip()
   const { hosts } = new Lan(t, 2)
