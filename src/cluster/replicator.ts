@@ -354,9 +354,10 @@ export class Replicator {
   *#answerParts(asker: string, known: ReadonlyMap<string, number>, orphans: readonly Uint8Array[]): Generator<Uint8Array> {
     this.own.heartbeat({ ...this.#head(), isSigned: true })
     const feeds = this.memberlist.all().map(({ feed }) => feed)
+    const { heartbeat, feed: copy } = this.memberlist.get(asker)
     yield Standing.encode({
       feeds: feeds.map(({ peer, length, isActive }) => ({ peer, length, counts: Number(isActive) })),
-      heartbeat: this.memberlist.get(asker).heartbeat,
+      heartbeat: Math.max(heartbeat, copy.head?.heartbeat ?? 0),
       wallMs: Math.max(0, this.#options.clock.wallMs()),
       lastingParts: orphans.length,
     })

@@ -151,6 +151,18 @@ const faults: readonly Fault[] = [
     replace: 'false',
   },
   {
+    name: 'a server is ignored when another one has filled the limit of entries',
+    invariant: 10,
+    find: 'const overdraft = 2',
+    replace: 'const overdraft = 1',
+  },
+  {
+    name: 'a node that heard more of a silent server ignores the suspicion',
+    invariant: 5,
+    find: 'isJustHeard ? member.heartbeat : member.forwardedHeartbeat',
+    replace: 'member.heartbeat',
+  },
+  {
     name: 'a wrong clock is not named',
     invariant: 3,
     find: 'Math.abs(member.clockOffsetMs) > clockMaxMs',

@@ -81,3 +81,14 @@ test.for([10, 32])('%i servers drop a silent one within 3 s, also after "check" 
     expect(await cluster.until(isDropped, 3000, 10)).toBeDefined()
   }
 })
+
+test.for([10, 40])('a server that is cut off from all of %i drops them within the stated time', async (count) => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [first, ...others] = await cluster.add(count)
+  await cluster.settle(60_000)
+  for (const { name, node } of others) void node.set('device_state', name, 'INUSE')
+  await cluster.pass(20_000)
+  expect(first!.node.list('device_state')).toHaveLength(others.length)
+  for (const server of others) server.kill({ power: true })
+  expect(await cluster.until(() => first!.node.list('device_state').length === 0, 2500 + 250 * count, 10)).toBeDefined()
+})

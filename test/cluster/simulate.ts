@@ -211,7 +211,7 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
   invariants.checkEnd()
 
   const live = servers.filter(({ status }) => status === 'running')
-  await checkClocks(pick(live), live)
+  if (live.length > 0) await checkClocks(pick(live), live)
 
   // Every server can set and clear a shared toggle, whatever its clock says.
   for (const server of live) {
@@ -254,6 +254,20 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
   const bytes = newcomer.node.stats()['bytes_in']!
   if (!areHostile && bytes > bytesMax * live.length + lastingBytesMax)
     throw new AssertionError({ message: `invariant 7: a new server gets ${bytes} bytes from ${live.length} others` })
+
+  // A machine is set back behind a cut, and stays there until it has as many updates as before, and more heartbeats. This takes long.
+  if (random() > 0.1) return
+  set(newcomer, 'device_state PJSIP/0', 'RINGING')
+  await pass(100)
+  hub.partition([newcomer.name])
+  await setBack(newcomer)
+  set(newcomer, 'device_state PJSIP/0', 'INUSE')
+  await pass(60_000)
+  invariants.disturb()
+  hub.heal()
+  invariants.disturb()
+  await pass(foundMs)
+  invariants.checkEnd()
 }
 
 if (process.argv[1] === import.meta.filename) {
