@@ -27,7 +27,7 @@ test.runIf(has('root', 'ip', 'mmdebstrap', 'nft')).for([
   await b.run('systemctl restart lampfield')
   await a.console('devstate change Custom:lamp NOT_INUSE')
   await show('Custom:lamp', 'RINGING')
-  await until(async () => (await b.run('lampfield check --others 1 || true')).includes('agree'))
+  await until(async () => (await b.run('lampfield check --others 1 || true')).includes('all agree'))
   // What a program sets replaces the own state of Asterisk.
   await b.run('lampfield set Custom:lamp NOT_INUSE')
   await show('Custom:lamp', 'NOT_INUSE')
