@@ -26,6 +26,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
   const shows = async (device: string, state: string, servers = [a, b, c]): Promise<boolean> =>
     (await Promise.all(servers.map((server) => server.device(device)))).every((each) => each === state)
   const show = (device: string, state: string, servers?: PbxServer[]): Promise<void> => until(() => shows(device, state, servers))
+  const agree = (): Promise<void> => until(async () => (await a.run('lampfield check --others 2 || true')).includes('all agree'))
 
   /** What phones of a server have shown for a device since the call of this function. */
   const watch = (server: PbxServer, device: string): (() => string[]) => {
@@ -50,7 +51,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
   beforeAll(async () => {
     ;[a, b, c] = (await startPbxServers(life, [plain, plain, plain])) as [PbxServer, PbxServer, PbxServer]
     for (const server of [a, b, c]) expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
-    await until(async () => (await a.run('lampfield check --others 2 || true')).includes('all agree'))
+    await agree()
   })
 
   test('a lamp is right on all servers, whichever sets it', async () => {
@@ -112,22 +113,25 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     await show('Custom:lamp', 'RINGINUSE')
   })
 
-  test('a planned restart changes no lamp, however slow the machine is', async () => {
+  test('a planned restart changes no lamp, however slow the machine is', async (t) => {
+    await a.run(`sed -i '1a [ "$1" = start ] && sleep 6' /usr/local/bin/lampfield`)
+    t.onTestFinished(async () => void (await a.run('sed -i 2d /usr/local/bin/lampfield')))
+    const restart = async (): Promise<void> => {
+      const startMs = performance.now()
+      await a.run('systemctl restart lampfield')
+      await agree()
+      // Longer than the others wait for a fast machine.
+      expect(performance.now() - startMs).toBeGreaterThan(6000)
+    }
     await a.console('devstate change Custom:restart INUSE')
-    await show('Custom:restart', 'INUSE')
     // The first restart shows how long it takes.
-    await a.run(
-      `sed -i 's/^exec/sleep 6; exec/' /usr/local/bin/lampfield; systemctl restart lampfield; sed -i 's/^sleep 6; //' /usr/local/bin/lampfield`,
-    )
-    await pass(8000)
+    await restart()
     await show('Custom:restart', 'INUSE')
     const changes = [a, b, c].map((server) => watch(server, 'Custom:restart'))
-    await a.run(
-      `sed -i 's/^exec/sleep 6; exec/' /usr/local/bin/lampfield; systemctl restart lampfield; sed -i 's/^sleep 6; //' /usr/local/bin/lampfield`,
-    )
-    await pass(12_000)
+    await restart()
+    // After 5 s a node withdraws from its Asterisk what it has not heard again.
+    await pass(6000)
     expect(changes.map((each) => each())).toEqual([[], [], []])
-    expect(await a.run('lampfield check --others 2')).toContain('all agree')
   })
 
   test('the endpoint of the node is no lamp, in contrast to all others', async () => {
