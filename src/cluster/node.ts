@@ -549,10 +549,9 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
         if (channels.get(channel)!.subscribe) this.emit('change', { channel, key, before, after: copyOf(after), by })
       },
       onNewest: (channel, key) => {
-        const newest = replicator.states.get(channel)!.newest(key)!
+        const state = replicator.states.get(channel)!
         // What this node publishes itself is on disk already.
-        const isOwn = newest.entity === replicator.own.entity && replicator.own.get(channel, key)?.[1] === newest.time
-        if (!isOwn) store.keepNewest(channels.get(channel)!.channel, key, newest)
+        if (!state.hasNewest(replicator.own, key)) store.keepNewest(state.channel, key, state.newest(key))
       },
       onMember: (member) => this.#reportMember(member),
       onUpkeep: () => this.#upkeep(),

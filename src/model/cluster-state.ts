@@ -77,9 +77,16 @@ export class ClusterState {
   /** The newest entries of lasting keys that no active publisher has. */
   *orphans(): Generator<readonly [key: string, entry: Entry]> {
     for (const [key, { publishers, newest }] of this.#lasting) {
-      const isPublished = publishers.some((each) => each.entity === newest?.entity && each.get(this.channel.name, key)?.[1] === newest.time)
-      if (newest !== undefined && !isPublished) yield [key, newest]
+      if (newest !== undefined && !publishers.some((publisher) => this.hasNewest(publisher, key))) yield [key, newest]
     }
+  }
+
+  /** Whether a publisher has the newest entry of a lasting key. A server that has lost its disk can give the same time to another value. */
+  hasNewest(publisher: Publisher, key: string): boolean {
+    const newest = this.newest(key)
+    if (publisher.entity !== newest?.entity) return false
+    const [value, time] = publisher.get(this.channel.name, key) ?? []
+    return time === newest.time && isSame(value, newest.value)
   }
 
   /** Equal on nodes that know the same newest entries of all lasting keys. At the limit each node has forgotten other unset ones, so they are left out. */

@@ -112,7 +112,7 @@ const faults: readonly Fault[] = [
     name: 'an acknowledged value is not on disk',
     invariant: 8,
     find: 'await this.#write(name, entry)',
-    replace: 'if (kept.size % 4 > 0) await this.#write(name, entry)',
+    replace: 'if (this.#kept.size % 4 > 0) await this.#write(name, entry)',
   },
   {
     name: 'names that do not exist any more count as entries',
@@ -129,7 +129,7 @@ const faults: readonly Fault[] = [
   {
     name: 'the newest value of another server is not on disk',
     invariant: 2,
-    find: 'if (!isOwn) store.keepNewest',
+    find: 'if (!state.hasNewest(replicator.own, key)) store.keepNewest',
     replace: 'if (false) store.keepNewest',
   },
   {

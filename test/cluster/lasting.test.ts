@@ -159,3 +159,18 @@ test('invariant 7: servers come to rest after many lasting names have come and g
     expect(disk.size).toBeLessThan(10_100)
   }
 })
+
+test('all agree on the night mode when a server that has lost its disk gives another value the time of its last one', async () => {
+  const [cluster, a, b] = await createCluster(2)
+  // The first report of an Asterisk has this time.
+  void a!.node.set('device_state', night, 'NOT_INUSE', { time: 0 })
+  await cluster.pass(1000)
+  a!.kill()
+  a!.disk.clear()
+  await a!.start({ prepare: () => a!.node.set('device_state', night, 'INUSE', { time: 0 }) })
+  await cluster.pass(15_000)
+  expect([a!, b!].map(nightOf)).toEqual(['NOT_INUSE', 'NOT_INUSE'])
+  for (const server of [a!, b!]) server.kill()
+  await a!.start()
+  expect(nightOf(a!)).toBe('NOT_INUSE')
+})
