@@ -50,6 +50,8 @@ export interface MemberRecord {
   entries: number
   /** The newest heartbeat that all nodes forwarded. It has reached its accusers too. */
   forwardedHeartbeat: number
+  /** The newest heartbeat in the copies that others passed on. A machine that was set back to a snapshot must continue after it. */
+  passedOnHeartbeat: number
   /** How many newer heartbeats refute the suspicion. The first one can have been sent before the member died. */
   heartbeatsToClear: number
   /** When the status changes, unless a newer heartbeat arrives. */
@@ -93,6 +95,7 @@ export const newMember = (feed: Feed, now: number): MemberRecord => ({
   hash: emptyHash,
   entries: 0,
   forwardedHeartbeat: 0,
+  passedOnHeartbeat: 0,
   heartbeatsToClear: 0,
   deadline: now,
   isReturning: false,

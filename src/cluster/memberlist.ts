@@ -158,6 +158,8 @@ export class Memberlist {
   hear({ peer, heartbeat, nextMs, length, hash, entries, leaves }: Message): void {
     const member = this.#record(peer)
     if (heartbeat <= member.heartbeat || member.feed === this.own) return
+    // A message that is older than the copy must not make it count: its machine can have been set back to a snapshot.
+    if (!member.feed.isActive && heartbeat < member.passedOnHeartbeat) return
     const now = this.clock.now()
     if (member.status === undefined) member.appearedAt = now
     Object.assign(member, { heartbeat, length, hash, entries, heardAt: now, isReturning: leaves > 1, isRefused: false })
@@ -171,6 +173,16 @@ export class Memberlist {
       member.overdueAt = now + silentHeartbeats.overdue * nextMs
       this.#become(member, 'alive', silentHeartbeats[member.isConnected ? 'connected' : 'other'] * nextMs)
     }
+  }
+
+  /** Another node passed on its copy of a feed. This is no sign of life: the member can have died meanwhile. Returns whether the copy is needed. */
+  hearPassedOn({ peer, heartbeat, entries }: Message): boolean {
+    const member = this.#record(peer)
+    member.passedOnHeartbeat = Math.max(member.passedOnHeartbeat, heartbeat)
+    // A neighbour tells its news itself. What others have beyond that can be from before its return to a snapshot.
+    if (member.isConnected && member.status === 'alive' && member.feed.isActive && isComplete(member)) return false
+    member.entries = entries
+    return true
   }
 
   /** Notes the suspicions of a published message, and whether it refutes those of its author. */
@@ -212,9 +224,9 @@ export class Memberlist {
     this.#record(peer).description = description
   }
 
-  /** Notes how many entries a member has. This is no sign of life. */
-  counted(peer: string, entries: number): void {
-    this.#record(peer).entries = entries
+  /** Notes how many entries this node has. */
+  counted(entries: number): void {
+    this.#record(this.own.peer).entries = entries
   }
 
   /** Drops the copy of a member's feed, or begins to keep one again. */

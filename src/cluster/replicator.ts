@@ -141,7 +141,7 @@ export class Replicator {
   /** Publishes an entry, or withdraws it with undefined. The cluster state here has it at once. */
   set(channel: string, key: string, entry: Stored | undefined): void {
     this.own.set(channel, key, entry)
-    this.memberlist.counted(this.own.peer, this.own.entryCount)
+    this.memberlist.counted(this.own.entryCount)
     this.#refresh(this.own, channel, key)
     this.#commitSoon()
   }
@@ -299,9 +299,8 @@ export class Replicator {
     if (message.peer === this.own.peer || !this.#isGenuine(message, neighbour)) return false
     const member = this.memberlist.get(message.peer)
     if (neighbour === message.peer) this.memberlist.greeted(neighbour, true)
-    // Another node can pass on the feed of a member that has died meanwhile. That is no sign of life.
     if (!isAnswer || neighbour === message.peer) this.memberlist.hear(message)
-    else this.memberlist.counted(message.peer, message.entries)
+    else if (!this.memberlist.hearPassedOn(message)) return true
     const feed = member.feed as FeedCopy
     if (feed.isBusy || this.#isOverLimit(member)) return true
     runInSteps(this.#options.clock, this.#extend(feed, message, isAnswer), () => {
@@ -354,10 +353,10 @@ export class Replicator {
   *#answerParts(asker: string, known: ReadonlyMap<string, number>, orphans: readonly Uint8Array[]): Generator<Uint8Array> {
     this.own.heartbeat({ ...this.#head(), isSigned: true })
     const feeds = this.memberlist.all().map(({ feed }) => feed)
-    const { heartbeat, feed: copy } = this.memberlist.get(asker)
+    const { heartbeat, passedOnHeartbeat } = this.memberlist.get(asker)
     yield Standing.encode({
       feeds: feeds.map(({ peer, length, isActive }) => ({ peer, length, counts: Number(isActive) })),
-      heartbeat: Math.max(heartbeat, copy.head?.heartbeat ?? 0),
+      heartbeat: Math.max(heartbeat, passedOnHeartbeat),
       wallMs: Math.max(0, this.#options.clock.wallMs()),
       lastingParts: orphans.length,
     })

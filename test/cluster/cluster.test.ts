@@ -139,6 +139,37 @@ test('a machine that is set back to a snapshot with its memory is heard again at
   expect(b!.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
 })
 
+test.each(['before', 'after'])(
+  'a new server that gets an old copy %s it meets a machine that was set back shows no old value',
+  async (when) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b] = await cluster.add(2)
+    await cluster.settle()
+    for (let change = 0; change < 200; change += 1) {
+      void a!.node.set('device_state', 'PJSIP/alice', change % 2 === 0 ? 'INUSE' : 'RINGING')
+      await cluster.pass(100)
+    }
+    await cluster.pass(2000)
+    // For the second server the old feed still counts when it continues.
+    cluster.hub.pause(b!.name)
+    cluster.hub.cut(a!.name, b!.name)
+    a!.kill({ power: true })
+    a!.isSetBack = true
+    const setBack = (): Promise<void> => a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
+    const [c] = await cluster.add(1)
+    const shown: unknown[] = []
+    c!.node.addEventListener('change', ({ detail }) => shown.push(detail.after))
+    if (when === 'after') await setBack()
+    await cluster.pass(3000)
+    cluster.hub.resume(b!.name)
+    await cluster.pass(10_000)
+    if (when === 'before') await setBack()
+    await cluster.pass(10_000)
+    expect(shown).toEqual(['NOT_INUSE'])
+    expect(b!.node.get('device_state', 'PJSIP/alice')).toBe('NOT_INUSE')
+  },
+)
+
 test('a server whose clock is wrong is named', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b] = await cluster.add(2)
