@@ -15,7 +15,7 @@ const staleMs = 5000
 /** A node that stood still gives the others 3.5 s to be heard again, and then 1.65 s to refute its suspicion. That is so much longer. */
 const recoveryMs = 500
 /** Two nodes that can reach each other know the same lasting values within this time, also where others must pass them on. */
-const lastingMs = 12_000
+export const lastingMs = 12_000
 /** Up to this share of lost packets, no healthy server is dropped. A value can arrive later. */
 const lossMax = 0.02
 /** With more changes than this in a moment, only the last value of each key must arrive. */

@@ -1,8 +1,15 @@
 import { test } from 'vitest'
 import { simulate } from './simulate.ts'
 
-test.each(Array.from({ length: 30 }, (_, index) => index + 1))('invariants 1 to 10 hold in the random history %i', async (seed) => {
-  await simulate(seed).catch((cause: Error) => {
-    throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --verbose`, { cause })
-  })
-})
+const first = (count: number, size: number): [seed: number, size: number][] =>
+  Array.from({ length: count }, (_, index) => [index + 1, size])
+
+// Most clusters have two or three servers. There, no other server makes up for a fault.
+test.each([...first(30, 8), ...first(10, 2), ...first(10, 3)])(
+  'invariants 1 to 10 hold in the random history %i of %i servers',
+  async (seed, size) => {
+    await simulate(seed, { size }).catch((cause: Error) => {
+      throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --servers ${size} --verbose`, { cause })
+    })
+  },
+)

@@ -1,9 +1,10 @@
-/** Random histories: `npm run simulate -- [histories] [first seed] [--verbose] [--first]`. A failure names its seed, and the seed repeats it. */
+/** Random histories: `npm run simulate -- [histories] [first seed] [--servers N] [--verbose] [--first]`. A failure names its seed, and the seed repeats it. */
 import { AssertionError } from 'node:assert'
+import { parseArgs } from 'node:util'
 import { deviceStates } from '../../src/model/device-state.ts'
 import { entityIdOf, VirtualCluster } from '../../src/testing/virtual-cluster.ts'
 import { forge, garble } from './hostile.ts'
-import { callPrefix, entriesMax, foundMs, Invariants, Server } from './invariants.ts'
+import { callPrefix, entriesMax, foundMs, Invariants, lastingMs, Server } from './invariants.ts'
 
 const keys = [
   ...Array.from({ length: 6 }, (_, index) => [`device_state PJSIP/${index}`, `device_state Custom:${index}`]).flat(),
@@ -40,7 +41,12 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
   let hasLeaked = false
   const invariants = new Invariants(cluster, servers, log)
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)]!
-  const pass = (ms: number): Promise<void> => clock.advance(ms, () => invariants.check())
+
+  async function pass(ms: number): Promise<void> {
+    await clock.advance(ms, () => invariants.check())
+    // In a small cluster no task may have run.
+    invariants.check()
+  }
 
   function set(server: Server, id: string, value: unknown): void {
     const [channel = '', key = ''] = id.split(' ')
@@ -250,8 +256,10 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
   servers.push(newcomer)
   await start(newcomer)
   await pass(3000)
-  invariants.checkEnd()
   const bytes = newcomer.node.stats()['bytes_in']!
+  // Of two servers with one entity ID it can meet the ignored one first, and then has lasting values that the others must still learn.
+  if (new Set(live.map(({ entity }) => entity)).size < live.length) await pass(lastingMs)
+  invariants.checkEnd()
   if (!areHostile && bytes > bytesMax * live.length + lastingBytesMax)
     throw new AssertionError({ message: `invariant 7: a new server gets ${bytes} bytes from ${live.length} others` })
 
@@ -271,11 +279,15 @@ export async function simulate(seed: number, { size = 8, steps = 100, isVerbose 
 }
 
 if (process.argv[1] === import.meta.filename) {
-  const [histories = 100, first = 1] = process.argv.slice(2).map(Number).filter(Number.isFinite)
-  const has = (flag: string): boolean => process.argv.includes(flag)
+  const flag = { type: 'boolean', default: false } as const
+  const { positionals, values } = parseArgs({
+    allowPositionals: true,
+    options: { servers: { type: 'string', default: '8' }, verbose: flag, first: flag },
+  })
+  const [histories = 100, first = 1] = positionals.map(Number)
   let failed = 0
-  for (let seed = first; seed < first + histories && !(failed > 0 && has('--first')); seed += 1) {
-    await simulate(seed, { isVerbose: has('--verbose') }).catch((error: Error) => {
+  for (let seed = first; seed < first + histories && !(failed > 0 && values.first); seed += 1) {
+    await simulate(seed, { size: Number(values.servers), isVerbose: values.verbose }).catch((error: Error) => {
       failed += 1
       process.stdout.write(`seed ${seed}: ${error instanceof AssertionError ? error.message : error.stack}\n`)
     })
