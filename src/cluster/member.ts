@@ -56,6 +56,8 @@ export interface MemberRecord {
   heartbeatsToClear: number
   /** When the status changes, unless a newer heartbeat arrives. */
   deadline: number
+  /** Its entries have counted. Those of an earlier node of its entity then do not return, even while its copy lacks updates. */
+  hasCounted: boolean
   /** It stopped and said that it would be back: its entries count until the deadline or until it is back. */
   isReturning: boolean
   /** The peers that miss it themselves. */
@@ -98,6 +100,7 @@ export const newMember = (feed: Feed, now: number): MemberRecord => ({
   passedOnHeartbeat: 0,
   heartbeatsToClear: 0,
   deadline: now,
+  hasCounted: false,
   isReturning: false,
   accusers: new Set(),
   greetAt: Number.POSITIVE_INFINITY,

@@ -125,7 +125,8 @@ export class Memberlist {
       !known.has(member.feed.entity) || startedLater(member, known.get(member.feed.entity)!)
     const members = this.all().filter(({ description, isIgnored }) => description !== undefined && !isIgnored)
     for (const member of members)
-      if (member.status !== undefined && isComplete(member) && isNewest(newest, member)) newest.set(member.feed.entity, member)
+      if (member.status !== undefined && (member.hasCounted || isComplete(member)) && isNewest(newest, member))
+        newest.set(member.feed.entity, member)
     for (const member of members) {
       const { feed, status } = member
       // An active feed stays active during a partition. Any other one must be complete first, so that no old value comes back.
@@ -137,6 +138,7 @@ export class Memberlist {
     }
     for (const [peer, member] of this.#members) {
       const successor = elected.get(member.feed.entity)
+      if (successor === member) member.hasCounted = true
       const isOver = member.status === 'dead' || member.status === 'left' || member.isReturning
       if (isOver && successor !== undefined && successor !== member) this.#members.delete(peer)
     }
