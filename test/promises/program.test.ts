@@ -98,10 +98,10 @@ test('each setting of the file is known, and listings name it', async () => {
 
 test('each flag of start and each variable is known', async () => {
   const flags =
-    '--config F --data-dir D --cluster office --entity-id auto --name x --listen 127.0.0.1:0 --peer 127.0.0.1:9 127.0.0.1:10 --mdns no ' +
+    '--cluster office --entity-id auto --name x --listen 127.0.0.1:0 --peer 127.0.0.1:9 127.0.0.1:10 --mdns no ' +
     '--no-mdns --key-file none --http none --http-token-file none --publish-event mwi --subscribe-event mwi --entries-max 1 ' +
     '--log-level info --log-format auto --heartbeat-ms wrong'
-  const args = flags.replace('F', conf).replace('D', dataDirectory).split(' ')
+  const args = ['--config', conf, '--data-dir', dataDirectory, ...flags.split(' ')]
   const fault = 'lampfield: --heartbeat-ms: "wrong" is not a whole number from 100 to 60000\n'
   expect(await cli(['start', ...args])).toEqual({ code: 2, out: '', err: fault })
 
