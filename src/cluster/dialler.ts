@@ -24,6 +24,12 @@ interface MemberAttempts extends Attempts {
   readonly since: number
 }
 
+interface Dial {
+  readonly addresses: readonly string[]
+  /** Undefined at a seed, where any peer may answer. */
+  readonly peer: string | undefined
+}
+
 const tickMs = 100
 /** The shortest and the longest pause between two attempts to connect. */
 const dialMs = { min: 1000, max: 30_000 }
@@ -40,8 +46,8 @@ const connectionsInLargeCluster = 20
 export class Dialler {
   #seeds: readonly Seed[] = []
   readonly #attempts = new WeakMap<Member, MemberAttempts>()
-  /** The addresses of each attempt that has not ended. */
-  readonly #dials = new Set<readonly string[]>()
+  /** Attempts that have not ended. */
+  readonly #dials = new Set<Dial>()
   #cancel: Cancel = () => {}
 
   constructor(
@@ -121,8 +127,8 @@ export class Dialler {
     attempts.nextAt = now + Math.min(dialMs.max, Math.max(dialMs.min, (now - disconnectedAt) / 10))
     if (status === 'left' || !this.#wants(peer)) return
     // Another network can have the same addresses. So those where the member was found come first.
-    const all = [...new Set([...addresses, ...(description?.addresses ?? [])])]
-    if (all.length > 0 && !this.#isDialling(all)) attempts.hasFailed = (await this.#connect(all, peer)) === undefined
+    const dial = { addresses: [...new Set([...addresses, ...(description?.addresses ?? [])])], peer }
+    if (dial.addresses.length > 0 && !this.#isUnderWay(dial)) attempts.hasFailed = (await this.#connect(dial)) === undefined
   }
 
   async #dialSeed(seed: Seed, now: number): Promise<void> {
@@ -130,22 +136,25 @@ export class Dialler {
     const known = seed.peer === undefined ? undefined : this.memberlist.find(seed.peer)
     if (known?.isConnected === true || known?.feed === this.memberlist.own) return
     const isKnownAddress = this.memberlist.connections().some((each) => each.description?.addresses.includes(seed.address))
-    if (isKnownAddress || this.#isDialling([seed.address])) return
-    seed.peer = await this.#connect([seed.address])
+    const dial = { addresses: [seed.address], peer: undefined }
+    if (isKnownAddress || this.#isUnderWay(dial)) return
+    seed.peer = await this.#connect(dial)
     seed.hasFailed = seed.peer === undefined
     seed.pauseMs = seed.hasFailed ? Math.min(dialMs.max, 1.2 * seed.pauseMs) : dialMs.min
     if (seed.peer !== undefined) this.memberlist.found(seed.peer, [seed.address])
   }
 
-  /** Two simultaneous dials would make two connections. */
-  #isDialling(addresses: readonly string[]): boolean {
-    return [...this.#dials].flat().some((address) => addresses.includes(address))
+  /** Two simultaneous dials of one peer would make two connections. Different peers can have a common address, such as Docker's bridge. */
+  #isUnderWay({ addresses, peer }: Dial): boolean {
+    return [...this.#dials].some((other) =>
+      peer !== undefined && other.peer !== undefined ? peer === other.peer : other.addresses.some((each) => addresses.includes(each)),
+    )
   }
 
-  async #connect(addresses: readonly string[], peer?: string): Promise<string | undefined> {
-    this.#dials.add(addresses)
-    const connected = await this.network.dial(addresses, peer)
-    this.#dials.delete(addresses)
+  async #connect(dial: Dial): Promise<string | undefined> {
+    this.#dials.add(dial)
+    const connected = await this.network.dial(dial.addresses, dial.peer)
+    this.#dials.delete(dial)
     return connected
   }
 

@@ -1,5 +1,7 @@
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
+import { pause } from '../../src/cluster/environment.ts'
+import { VirtualNetwork } from '../../src/testing/virtual-lan.ts'
 import type { Storage } from '../../src/cluster/storage.ts'
 
 test('two servers with one entity ID are named on all servers within 5 s, and the lamps do not flicker', async () => {
@@ -288,3 +290,29 @@ test.each([0, 1, 2, 3])(
     expect(c!.node.list('device_state')).toEqual([])
   },
 )
+
+test("after a cut two servers meet again at once, although they share Docker's address with two that are off", async (t) => {
+  const { addresses, dial } = VirtualNetwork.prototype
+  t.onTestFinished(() => void vi.restoreAllMocks())
+  vi.spyOn(VirtualNetwork.prototype, 'addresses').mockImplementation(function (this: VirtualNetwork) {
+    return [...addresses.call(this), '/docker/1']
+  })
+  // A real host that is off does not answer, so a dial fails only at its time limit.
+  vi.spyOn(VirtualNetwork.prototype, 'dial').mockImplementation(async function (this: VirtualNetwork, ...args) {
+    return (await dial.apply(this, args)) ?? pause(this.lan.clock, 3000).then(() => undefined)
+  })
+  const cluster = new VirtualCluster({ seed: 1 })
+  const off = await cluster.add(2)
+  await cluster.settle()
+  const others = await cluster.add(2)
+  await cluster.settle()
+  for (const server of off) server.kill({ power: true })
+  const areConnected = (): boolean => others.every(({ node }) => node.stats()['connections'] === 1)
+  for (let round = 0; round < 5; round += 1) {
+    cluster.hub.partition([others[0]!.name])
+    await cluster.pass(7000)
+    expect(areConnected()).toBe(false)
+    cluster.hub.heal()
+    expect(await cluster.until(areConnected, 4000, 10)).toBeDefined()
+  }
+})
