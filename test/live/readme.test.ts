@@ -15,8 +15,7 @@ const blocks = (language: string): string[] =>
 /** Runs a script as root of a machine of its own: only loopback, with a copy of /etc, and with an empty home, /tmp and /var/lib. */
 function run(script: string): string {
   const prelude = `set -eu
-ip link set lo up multicast on
-ip route add 224.0.0.0/4 dev lo
+ip link set lo up
 mount -t tmpfs tmpfs /mnt
 cp -a /etc /mnt/etc
 mkdir -p /mnt/etc/asterisk /mnt/etc/systemd/system /mnt/home /mnt/bin /mnt/lampfield
