@@ -49,6 +49,13 @@ export class Lan {
   }
 }
 
+/** Docker gives its bridge the same address on every host. */
+export function addDockerBridge(host: string): void {
+  ip(`-n ${host} link add docker0 up type veth peer name container`)
+  ip(`-n ${host} link set container up`)
+  ip(`-n ${host} address add 172.17.0.1/16 dev docker0`)
+}
+
 /** A container with the network that Docker gives it for "-p 4001:4001". It needs `nft`. */
 export function containerOn(life: Lifetime, host: string): string {
   const container = `${host}-container`

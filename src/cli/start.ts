@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { Bridge } from '../asterisk/bridge.ts'
+import { hostOf } from '../cluster/address.ts'
 import { pinoLog, type Log, type LogLevel } from '../cluster/environment.ts'
 import { interfaceEntityId } from '../cluster/identity.ts'
 import { createNode, type Node } from '../cluster/node.ts'
@@ -180,7 +181,7 @@ class Service {
 /** Where other machines reach the page. Undefined if they do not. */
 function pageAddress(url: string | undefined, addresses: readonly string[]): string | undefined {
   if (url === undefined || /\/\/(127\.|\[::1\])/.test(url)) return undefined
-  const own = addresses.map((address) => address.split('/')[2]!).find((host) => /^[\d.]+$/.test(host) && !host.startsWith('127.'))
+  const own = addresses.map(hostOf).find((host) => /^[\d.]+$/.test(host) && !host.startsWith('127.'))
   return own === undefined ? undefined : url.replace(/0\.0\.0\.0|\[::\]/, own)
 }
 

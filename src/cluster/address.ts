@@ -37,6 +37,17 @@ export function parseAddress(text: string): string {
   }
 }
 
+/** The IP address or the name in a multiaddress. */
+export const hostOf = (address: string): string => address.split('/')[2]!
+
+export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)
+
+/** Puts last the addresses of another node that lead to this host. Every host has loopback, and many have the same bridge of Docker. */
+export function elsewhereFirst(addresses: readonly string[], own: readonly string[]): string[] {
+  const isHere = (address: string): boolean => isLoopback(address) || own.some((each) => hostOf(each) === hostOf(address))
+  return addresses.toSorted((a, b) => Number(isHere(a)) - Number(isHere(b)))
+}
+
 /**
  * Where a node listens. Later choices are for the case that another program has a port of the earlier ones. Port 0 becomes a port that belongs to
  * the data directory, so that other nodes find this one again after a restart. Linux uses none of these ports for outgoing connections.

@@ -8,6 +8,7 @@ import { BlockList } from 'node:net'
 import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
+import { hostOf } from './address.ts'
 import { every, systemClock, type Cancel } from './environment.ts'
 
 const port = 5353
@@ -90,7 +91,7 @@ export class Announcements {
   #tick(): void {
     const own = this.options.addresses()
     const all = Object.entries(networkInterfaces()).map(([name, infos = []]): Card => {
-      const addresses = own.filter((address) => infos.some((info) => address.startsWith(`${hostOf(info)}/`)))
+      const addresses = own.filter((address) => infos.some((info) => info.address === hostOf(address)))
       return { name, infos, addresses }
     })
     const cards = all.filter(({ addresses }) => addresses.length > 0)
@@ -152,9 +153,9 @@ export class Announcements {
       return address === undefined || by === undefined ? [] : [{ address, by }]
     })
     const [first] = found
-    // A server is heard over IPv4 and over IPv6, and both times it tells the same addresses.
-    if (tag !== serviceTag)
-      return onStranger(first?.address.split('/')[2] ?? host, texts.find((text) => text.startsWith('cluster='))?.slice(8))
+    const cluster = texts.find((text) => text.startsWith('cluster='))?.slice(8)
+    // An announcement comes over IPv4 and over IPv6, with the same addresses. An answer of `@libp2p/mdns` has no cluster, and begins with loopback.
+    if (tag !== serviceTag) return onStranger(cluster === undefined || first === undefined ? host : hostOf(first.address), cluster)
     if (first !== undefined && first.by !== peer)
       onPeer(
         first.by,
@@ -162,8 +163,6 @@ export class Announcements {
       )
   }
 }
-
-const hostOf = ({ family, address }: NetworkInterfaceInfo): string => `/ip${family === 'IPv4' ? 4 : 6}/${address}`
 
 /** Whether a host is on the network of a card. */
 function isBehind({ name, infos }: Card, host: string): boolean {

@@ -3,6 +3,7 @@ import type { ClusterState } from '../model/cluster-state.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import type { Entries, Entry } from '../model/reducer.ts'
 import { copyOf, refusalOf } from '../model/value.ts'
+import { hostOf } from './address.ts'
 import { pause, type Clock } from './environment.ts'
 import { isComplete, type Description, type Member } from './member.ts'
 import type { NodeStore } from './node-store.ts'
@@ -379,5 +380,5 @@ export const isNamed = ({ description }: Member, server: string): boolean =>
 function placeOf({ peer, description, addresses }: Member): string {
   const [address] = description?.addresses ?? addresses
   const name = description?.name ?? `the node ${peer}`
-  return address === undefined ? name : `${name} (${address.split('/')[2]})`
+  return address === undefined ? name : `${name} (${hostOf(address)})`
 }

@@ -1,3 +1,4 @@
+import { elsewhereFirst, hostOf, isLoopback } from './address.ts'
 import type { Clock } from './environment.ts'
 import type { Dialler } from './dialler.ts'
 import type { Memberlist } from './memberlist.ts'
@@ -33,8 +34,10 @@ export class Isolation {
 
   note(obstacle: Obstacle): void {
     const id = `${obstacle.kind} ${obstacle.host}`
-    this.#obstacles.delete(id)
-    if (this.#obstacles.size < obstaclesMax) this.#obstacles.set(id, { obstacle, at: this.clock.now() })
+    // Only some packets of a server tell the name of its cluster.
+    const known = obstacle.kind === 'cluster-name' && obstacle.cluster === undefined ? this.#obstacles.get(id)?.obstacle : undefined
+    if (this.#obstacles.has(id) || this.#obstacles.size < obstaclesMax)
+      this.#obstacles.set(id, { obstacle: known ?? obstacle, at: this.clock.now() })
   }
 
   reasons(): Reason[] {
@@ -53,12 +56,13 @@ export class Isolation {
     const isExplained = (address: string): boolean => obstacles.some(({ host }) => host === hostOf(address))
     // A server that said goodbye needs no explanation.
     const peers = others.some(({ status }) => status === 'left') ? [] : unansweredPeers
+    const own = network.addresses()
     const sentences = new Set([
       ...obstacles.map(sentenceOf),
-      ...unreachable.filter((addresses) => !addresses.some(isExplained)).map(([address]) => blocked(address!)),
+      ...unreachable.filter((addresses) => !addresses.some(isExplained)).map((addresses) => blocked(addresses, own)),
       ...peers.filter((address) => !isExplained(address) && !unreachable.flat().includes(address)).map(unanswered),
     ])
-    const isOffline = this.isSearching && network.addresses().every((address) => /^\/ip(4\/127\.|6\/::1\/)/.test(address))
+    const isOffline = this.isSearching && own.every(isLoopback)
     if (sentences.size > 0)
       return [...(isOffline ? [offline] : []), ...sentences].map((text) => ({
         kind: 'alone',
@@ -74,8 +78,12 @@ const unheard = 'No other server was heard on this network. If there is one else
 const offline =
   'Other servers cannot reach this one: no network card has an IP address that it can use. Give it one; a link-local one (fe80:…) is not enough.'
 
-const blocked = (address: string): string =>
-  `${placeOf(address)} is heard but cannot be reached: its firewall must let TCP port ${address.split('/')[4]} through.`
+/** Discovery reports the addresses of a server in changing order. The sentence must stay the same, or it would be logged again and again. */
+function blocked(addresses: readonly string[], own: readonly string[]): string {
+  const sorted = addresses.toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+  const address = elsewhereFirst(sorted, own)[0]!
+  return `${placeOf(address)} is heard but cannot be reached: its firewall must let TCP port ${address.split('/')[4]} through.`
+}
 
 const unanswered = (address: string): string =>
   `No server answers at the peer address ${placeOf(address)}: see whether it is right, and whether a firewall is between.`
@@ -89,8 +97,6 @@ function sentenceOf(obstacle: Obstacle): string {
   const name = obstacle.cluster === undefined ? 'another cluster' : `the cluster ${JSON.stringify(obstacle.cluster)}`
   return `${host} belongs to ${name}: if both belong together, give them the same cluster name.`
 }
-
-const hostOf = (address: string): string => address.split('/')[2]!
 
 function placeOf(address: string): string {
   const [, kind, host, , port] = address.split('/')

@@ -19,7 +19,7 @@ import * as lp from 'it-length-prefixed'
 import { pipe } from 'it-pipe'
 import { createLibp2p } from 'libp2p'
 import { LampfieldError } from '../model/error.ts'
-import { listenChoices } from './address.ts'
+import { hostOf, isLoopback, listenChoices } from './address.ts'
 import { Announcements } from './announcements.ts'
 import type { Log } from './environment.ts'
 import { joinedWrites, rareWindowUpdates } from './fewer-writes.ts'
@@ -328,8 +328,7 @@ export class Libp2pNetwork implements Network {
       return await this.#node?.dial(address, { signal: limit.signal, onProgress })
     } catch (error) {
       // The other side ended the handshake.
-      if (String(error).includes('ECONNRESET'))
-        this.#handlers?.onObstacle?.({ kind: 'cluster-key', host: address.toString().split('/')[2]! })
+      if (String(error).includes('ECONNRESET')) this.#handlers?.onObstacle?.({ kind: 'cluster-key', host: hostOf(address.toString()) })
       throw error
     } finally {
       clearTimeout(timer)
@@ -350,7 +349,7 @@ export class Libp2pNetwork implements Network {
       const [, cluster] =
         protocols.map((protocol) => /^\/lampfield\/([^/]+)\/question\//.exec(protocol)).find((found) => found !== null) ?? []
       if (cluster === undefined || protocols.includes(this.#questionProtocol)) return
-      const host = connection.remoteAddr.toString().split('/')[2]!
+      const host = hostOf(connection.remoteAddr.toString())
       handlers.onObstacle?.({ kind: 'cluster-name', host, cluster: decodeURIComponent(cluster) })
     })
     node.addEventListener('peer:disconnect', ({ detail }) => {
@@ -416,6 +415,6 @@ const sendTo =
 /** The addresses without peer IDs. The loopback addresses of another host are those of this one, so they count only if there are no others. */
 function reachable(addresses: readonly { toString(): string }[]): string[] {
   const all = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
-  const outside = all.filter((address) => !/^\/(ip4\/127\.|ip6\/::1\/)/.test(address))
+  const outside = all.filter((address) => !isLoopback(address))
   return outside.length > 0 ? outside : all
 }

@@ -33,7 +33,7 @@ export interface MemberRecord {
   status: MemberStatus | undefined
   statusAt: number
   description: Description | undefined
-  /** Where discovery or a dial found it, the newest first. */
+  /** Where discovery or a dial found it: the newest first, and last those that this host has too. */
   addresses: readonly string[]
   isConnected: boolean
   /** Whether it was connected before. */

@@ -1,4 +1,5 @@
 import type { EntityId } from '../model/entity-id.ts'
+import { elsewhereFirst } from './address.ts'
 import type { Clock } from './environment.ts'
 import { FeedCopy, type Feed } from './feed.ts'
 import { isComplete, newMember, startedLater, type Description, type Member, type MemberRecord } from './member.ts'
@@ -258,7 +259,8 @@ export class Memberlist {
   found(peer: string, addresses: readonly string[]): void {
     const member = this.#record(peer)
     if (member.status === undefined) member.deadline = this.clock.now() + unheardMs
-    member.addresses = [...new Set([...addresses, ...member.addresses])].slice(0, addressesMax)
+    const own = this.#record(this.own.peer).description?.addresses ?? []
+    member.addresses = elsewhereFirst([...new Set([...addresses, ...member.addresses])], own).slice(0, addressesMax)
   }
 
   connected(peer: string): void {

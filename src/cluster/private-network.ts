@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import type { ConnectionProtector, MessageStream, MultiaddrConnection } from '@libp2p/interface'
 import { preSharedKey } from '@libp2p/pnet'
 import { byteStream } from '@libp2p/utils'
+import { hostOf } from './address.ts'
 import type { Log } from './environment.ts'
 import { joinedWrites } from './fewer-writes.ts'
 
@@ -36,7 +37,7 @@ export function privateNetwork(
     bytes.unwrap()
     const key = keys.find((each) => Buffer.compare(each.name, name.subarray()) === 0)
     if (key !== undefined) return key.protector.protect(connection)
-    const [, , host = ''] = connection.remoteAddr.toString().split('/')
+    const host = hostOf(connection.remoteAddr.toString())
     onStranger(host)
     if (!strangers.has(host)) log.warn(`${host} tried to connect without the cluster key or with another one`)
     if (strangers.size < 1000) strangers.add(host)
