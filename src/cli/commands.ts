@@ -243,7 +243,7 @@ export const queries: readonly Command[] = [
   },
   query({
     usage: 'check',
-    help: 'Compares the cluster state with all other servers. Exits with 1 if one of them differs or cannot be reached, or if there is an alarm.',
+    help: 'Compares the cluster state with all other servers. Exits with 1 if one of them differs, is dead or does not answer, or if there is an alarm.',
     options: { '--others <number>': 'also exit with 1 unless this many other servers agree' },
     examples: ['check --others 2'],
     async ask(client, _, { others = '0' }) {
@@ -261,7 +261,10 @@ export const queries: readonly Command[] = [
         ]),
         ...alarms.map((alarm) => paint(output, `alarm: ${alarm}`, 'red')),
         ...notes.map((note) => `note: ${note}`),
-        members.length === 0 ? 'no other server is known' : agreed ? 'all agree' : 'not all is well',
+        conclusionOf(
+          agreed,
+          members.map(({ verdict }) => verdict),
+        ),
       ].join('\n'),
     isWell: ({ agreed }) => agreed,
   }),
@@ -323,6 +326,13 @@ function bridgeStatus(client: ControlClient): Promise<BridgeStatus | undefined> 
     if (error.code === 'not-found') return undefined
     throw error
   })
+}
+
+/** The last line of a check. */
+function conclusionOf(agreed: boolean, verdicts: readonly string[]): string {
+  if (verdicts.length === 0) return 'no other server is known'
+  if (!agreed) return 'not all is well'
+  return verdicts.includes('unreachable') ? 'all agree that this server can ask' : 'all agree'
 }
 
 /** What the servers reported for a key, and how the cluster state followed. */

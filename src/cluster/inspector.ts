@@ -231,7 +231,7 @@ export class Inspector {
     const alarms = [...new Set(present.map(({ sentence }) => sentence))]
     // A server that hears no other one may be the only one.
     const isWell = present.every(({ kind }) => kind === 'unheard')
-    return { agreed: isWell && members.every(({ verdict }) => verdict === 'agrees'), members, alarms }
+    return { agreed: isWell && members.every(({ verdict }, index) => verdict === 'agrees' || isRelayed(others[index]!)), members, alarms }
   }
 
   /** Measures how long `change` takes to reach each connected member. */
@@ -322,6 +322,13 @@ export class Inspector {
           verdict: 'unreachable',
           findings: ['it has ended or is cut off: start it, mend the network, or forget it if it was taken away'],
         }
+      if (isRelayed(member))
+        return {
+          entity,
+          name,
+          verdict: 'unreachable',
+          findings: ['it is alive, and its states arrive through other servers: run the check there to compare it'],
+        }
       try {
         findings = await this.#compare(member)
       } catch (error) {
@@ -369,6 +376,9 @@ function durationOf(ms: number): string {
   const seconds = Math.round(Math.abs(ms) / 1000)
   return seconds < 120 ? `${seconds} s` : seconds < 7200 ? `${Math.round(seconds / 60)} minutes` : `${Math.round(seconds / 3600)} hours`
 }
+
+/** This is no fault: a site may reach only its head office, and in a large cluster no server connects with all others. */
+const isRelayed = ({ status, isConnected, feed }: Member): boolean => status === 'alive' && !isConnected && feed.isActive
 
 const rankOf = ({ status }: MemberView): number => Number(status !== 'self')
 

@@ -86,7 +86,7 @@ export interface CheckedMember {
 
 /** The result of a comparison with all members. */
 export interface CheckReport {
-  /** True when all known members can be reached and agree, and there is no alarm. Members that have left do not matter. */
+  /** True when all members agree and there is no alarm. Members that have left, or are heard only through others, do not matter. */
   readonly agreed: boolean
   readonly members: readonly CheckedMember[]
   readonly alarms: readonly string[]

@@ -97,6 +97,7 @@ test('200 servers find each other, see a change and a death', { timeout: 400_000
   const areAll = (state: string | undefined): boolean => others.every(({ node }) => node.get('device_state', 'PJSIP/alice') === state)
   void first!.node.set('device_state', 'PJSIP/alice', 'INUSE')
   expect(await cluster.until(() => areAll('INUSE'), 2000, 10)).toBeDefined()
+  expect(await cluster.letRun(first!.node.check())).toMatchObject({ agreed: true })
   first!.kill()
   expect(await cluster.until(() => areAll(undefined), 60_000, 500)).toBeDefined()
 })
@@ -315,4 +316,19 @@ test("after a cut two servers meet again at once, although they share Docker's a
     cluster.hub.heal()
     expect(await cluster.until(areConnected, 4000, 10)).toBeDefined()
   }
+})
+
+test('a check finds no fault in a site that is heard through the head office, until its server dies', async () => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [, site, other] = await cluster.add(3)
+  cluster.hub.cut('server2', 'server3')
+  await cluster.pass(15_000)
+  const relayed = { name: 'server3', verdict: 'unreachable', findings: [expect.stringContaining('arrive through other servers')] }
+  expect(await cluster.letRun(site!.node.check())).toMatchObject({
+    agreed: true,
+    members: expect.arrayContaining([expect.objectContaining(relayed)]),
+  })
+  other!.kill({ power: true })
+  await cluster.pass(3000)
+  expect(await cluster.letRun(site!.node.check())).toMatchObject({ agreed: false })
 })
