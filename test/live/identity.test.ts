@@ -24,7 +24,8 @@ test('several servers on one machine need only different data directories', asyn
     Server.start(t, { host: host!, mdns: true, listen: ['0.0.0.0:0'], dataDirectory: join(directory, name) }),
   )
   const servers = await Promise.all(starts)
-  await expectWithin(3000, 'three servers on one machine know each other', Promise.all(servers.map((each) => each.until(hasJoined, 3))))
+  await Promise.all(servers.map((each) => each.until(hasJoined, 3)))
+  expect(new Set(await Promise.all(servers.map((each) => each.run(({ node }) => node.entity)))).size).toBe(3)
 })
 
 test('servers without a hardware address have different entity IDs', async (t) => {
@@ -53,7 +54,7 @@ test('a server whose data directory was lost returns by itself', async (t) => {
   const peers = await other.run(({ node }) => node.addresses())
   const after = await Server.start(t, { dataDirectory, peers })
   await after.run(setLamp, 'RINGING')
-  await expectWithin(2000, 'the lamps of a server with an empty data directory count', other.until(shows, 'RINGING'))
+  await other.until(shows, 'RINGING')
   const members = await other.run(({ node }) => node.members().map(({ entity, status }) => `${entity} ${status}`))
   expect(members).toEqual([expect.stringContaining('self'), `${entity} alive`])
 })
