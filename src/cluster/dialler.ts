@@ -1,5 +1,5 @@
 import { every, type Cancel, type Clock } from './environment.ts'
-import type { Member } from './member.ts'
+import { isFound, type Member } from './member.ts'
 import { meshMax, type Memberlist } from './memberlist.ts'
 import type { Network } from './network.ts'
 
@@ -20,7 +20,7 @@ interface Seed extends Attempts {
 }
 
 interface MemberAttempts extends Attempts {
-  /** The end of the connection that they replace. */
+  /** The end of the connection that they replace, or when discovery found the member again. The pauses grow from then on. */
   readonly since: number
 }
 
@@ -37,7 +37,7 @@ const dialMs = { min: 1000, max: 30_000 }
 const secondDialMs = { usual: 400, busy: 5000 }
 /** More simultaneous handshakes would only slow each other down until all of them reach their time limit. */
 const dialsMax = 4
-/** While a server starts on a busy machine, the first attempts can fail. */
+/** While a server starts on a busy machine, or a network returns, the first attempts can fail. */
 const unreachableMs = 3000
 /** In a larger cluster each node has about so many connections, and messages are forwarded. */
 const connectionsInLargeCluster = 20
@@ -84,15 +84,17 @@ export class Dialler {
     return this.#seeds.filter(({ isPeer, hasFailed }) => isPeer && hasFailed).map(({ address }) => address)
   }
 
-  /** The addresses of each server that discovery found some time ago and that does not accept a connection. */
+  /** The addresses of each server that discovery has been finding for some time and that does not accept a connection. */
   get unreachable(): (readonly string[])[] {
-    const foundBy = this.clock.now() - unreachableMs
-    const found = this.memberlist
+    const now = this.clock.now()
+    const isUnreachable = (member: Member): boolean => {
+      const { hasFailed, since } = this.#attemptsOf(member)
+      return (member.status ?? 'dead') === 'dead' && isFound(member, now) && hasFailed && since < now - unreachableMs
+    }
+    return this.memberlist
       .all()
-      .filter(
-        (member) => member.description === undefined && member.disconnectedAt < foundBy && this.#attempts.get(member)?.hasFailed === true,
-      )
-    return found.map(({ addresses }) => addresses)
+      .filter(isUnreachable)
+      .map(({ addresses }) => addresses)
   }
 
   #tick(): void {
@@ -106,11 +108,12 @@ export class Dialler {
   }
 
   #attemptsOf(member: Member): MemberAttempts {
-    const { disconnectedAt, peer, wasConnected } = member
+    const { disconnectedAt, foundSince, peer, wasConnected } = member
+    const since = Math.max(disconnectedAt, foundSince)
     let attempts = this.#attempts.get(member)
-    if (attempts?.since !== disconnectedAt) {
-      const nextAt = disconnectedAt + (wasConnected ? dialMs.min / 2 : 0) + this.#delayMs(peer, wasConnected)
-      attempts = { since: disconnectedAt, nextAt, hasFailed: false }
+    if (attempts?.since !== since) {
+      const nextAt = Math.max(since, disconnectedAt + (wasConnected ? dialMs.min / 2 : 0)) + this.#delayMs(peer, wasConnected)
+      attempts = { since, nextAt, hasFailed: false }
       this.#attempts.set(member, attempts)
     }
     return attempts
@@ -123,8 +126,8 @@ export class Dialler {
   }
 
   async #dial(member: Member, attempts: MemberAttempts, now: number): Promise<void> {
-    const { peer, status, description, addresses, disconnectedAt } = member
-    attempts.nextAt = now + Math.min(dialMs.max, Math.max(dialMs.min, (now - disconnectedAt) / 10))
+    const { peer, status, description, addresses } = member
+    attempts.nextAt = now + Math.min(dialMs.max, Math.max(dialMs.min, (now - attempts.since) / 10))
     if (status === 'left' || !this.#wants(peer)) return
     // Another network can have the same addresses. So those where the member was found come first.
     const dial = { addresses: [...new Set([...addresses, ...(description?.addresses ?? [])])], peer }

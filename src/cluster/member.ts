@@ -35,6 +35,9 @@ export interface MemberRecord {
   description: Description | undefined
   /** Where discovery or a dial found it: the newest first, and last those that this host has too. */
   addresses: readonly string[]
+  /** When discovery found it last, and since when it has done so regularly. */
+  foundAt: number
+  foundSince: number
   isConnected: boolean
   /** Whether it was connected before. */
   wasConnected: boolean
@@ -79,6 +82,9 @@ export interface MemberRecord {
   clockOffsetMs: number
 }
 
+/** Discovery finds a running node at least every 10 s, unless a packet gets lost. */
+const foundMs = 25_000
+
 /** A member of which nothing was heard yet. */
 export const newMember = (feed: Feed, now: number): MemberRecord => ({
   peer: feed.peer,
@@ -87,6 +93,8 @@ export const newMember = (feed: Feed, now: number): MemberRecord => ({
   statusAt: now,
   description: undefined,
   addresses: [],
+  foundAt: Number.NEGATIVE_INFINITY,
+  foundSince: Number.NEGATIVE_INFINITY,
   isConnected: false,
   wasConnected: false,
   disconnectedAt: now,
@@ -140,6 +148,9 @@ export function isComplete({ feed, length, heartbeat, hash }: Member): boolean {
   // A machine that was set back to a snapshot publishes other updates under the same numbers.
   return head === undefined || head.heartbeat >= heartbeat || (feed.length === length && Buffer.compare(head.hash, hash) === 0)
 }
+
+/** Whether discovery still finds the member, and has done so in its present status. */
+export const isFound = ({ foundAt, statusAt }: Member, now: number): boolean => foundAt >= Math.max(statusAt, now - foundMs)
 
 export function startedLater(a: Member, b: Member): boolean {
   const [first, second] = [a.description?.incarnation ?? 0, b.description?.incarnation ?? 0]

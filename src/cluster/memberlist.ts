@@ -2,7 +2,7 @@ import type { EntityId } from '../model/entity-id.ts'
 import { elsewhereFirst } from './address.ts'
 import type { Clock } from './environment.ts'
 import { FeedCopy, type Feed } from './feed.ts'
-import { isComplete, newMember, startedLater, type Description, type Member, type MemberRecord } from './member.ts'
+import { isComplete, isFound, newMember, startedLater, type Description, type Member, type MemberRecord } from './member.ts'
 import type { Message, Suspicion } from './messages.ts'
 import type { Network } from './network.ts'
 import type { MemberStatus } from './views.ts'
@@ -258,7 +258,10 @@ export class Memberlist {
 
   found(peer: string, addresses: readonly string[]): void {
     const member = this.#record(peer)
-    if (member.status === undefined) member.deadline = this.clock.now() + unheardMs
+    const now = this.clock.now()
+    if (!isFound(member, now)) member.foundSince = now
+    member.foundAt = now
+    if (member.status === undefined) member.deadline = now + unheardMs
     const own = this.#record(this.own.peer).description?.addresses ?? []
     member.addresses = elsewhereFirst([...new Set([...addresses, ...member.addresses])], own).slice(0, addressesMax)
   }

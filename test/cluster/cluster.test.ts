@@ -332,3 +332,13 @@ test('a check finds no fault in a site that is heard through the head office, un
   await cluster.pass(3000)
   expect(await cluster.letRun(site!.node.check())).toMatchObject({ agreed: false })
 })
+
+test.for([600, 610, 620])('after a cut of %i s, servers connect as soon as they hear each other', async (seconds) => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  await cluster.add(2)
+  await cluster.settle()
+  cluster.hub.partition(['server1'])
+  await cluster.pass(1000 * seconds)
+  cluster.hub.heal()
+  expect(await cluster.settle(1500)).toBeDefined()
+})

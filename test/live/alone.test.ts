@@ -94,6 +94,23 @@ test('a server without an address says that others cannot reach it', async (t) =
     })
 })
 
+test('a server names a firewall that begins while it runs, but not a cable that is pulled', async (t) => {
+  if (!has('root', 'ip', 'nft')) t.skip()
+  const [walled, cut] = [new Lan(t, 2), new Lan(t, 2)]
+  const servers = await Promise.all([...walled.hosts, ...cut.hosts].map((host) => Server.start(t, { host, mdns: true })))
+  await Promise.all(servers.map((each) => each.until(hasJoined, 2)))
+  cut.unplug(cut.hosts[0]!)
+  filter(walled.hosts[0]!, 'meta l4proto tcp drop')
+  for (const server of servers.slice(0, 2))
+    await expect.poll(() => server.run(reasonsOf)).toMatchObject({ alarms: [expect.stringContaining('is heard but cannot be reached')] })
+  await pass(2000)
+  cut.plug(cut.hosts[0]!)
+  for (const server of servers.slice(2)) {
+    await server.until(hasJoined, 2)
+    expect(await server.run(({ warnings }) => warnings)).toEqual([])
+  }
+})
+
 test('a server that is alone since the other one failed does not blame another cluster on the network', async (t) => {
   const { hosts } = new Lan(t, 3)
   const clusters = ['office', 'office', 'shop']
