@@ -1,7 +1,7 @@
 /**
- * Tells the local networks that this node is there, and hears the others. `@libp2p/mdns` sends only by the default route and over IPv4, and names
- * private addresses only. This adds the rest: each network card, IPv6, and all addresses of a card. One side that hears the other is enough,
- * because it connects.
+ * Tells the local networks that this node is there, and hears the others. `@libp2p/mdns` 12.0.34 sends only by the default route and over IPv4,
+ * and names private addresses only. This adds the rest: each network card, IPv6, and all addresses of a card. One side that hears the other is
+ * enough, because it connects.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { BlockList } from 'node:net'
