@@ -1,4 +1,4 @@
-/** libp2p writes to its sockets more often than it must. Each write takes as much time as all other work for a message. */
+/** libp2p 3.5.2 and yamux 8.0.3 write to their sockets more often than they must. Each write takes as much time as all other work for a message. */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
 
 /** The TCP transport writes each part of an encrypted frame as a packet of its own. This joins the parts. */
