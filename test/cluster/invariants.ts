@@ -226,9 +226,9 @@ export class Invariants {
     for (const viewer of live)
       for (const { key } of viewer.node.list('device_state', `${callPrefix}*`))
         this.#fail(1, viewer, key, 'it is still there, and it was withdrawn')
-    const counting = live.filter(
-      (server) => !live.some(({ entity, incarnation }) => entity === server.entity && incarnation > server.incarnation),
-    )
+    // A server and the copy of its disk can start with one incarnation. Then the peer ID decides.
+    const outranks = (a: Server, b: Server): boolean => (a.incarnation - b.incarnation || Number(a.node.peer > b.node.peer)) > 0
+    const counting = live.filter((server) => !live.some((other) => other.entity === server.entity && outranks(other, server)))
     const ids = new Set(live.flatMap(({ published }) => [...published.keys()]))
     for (const id of ids) {
       if (isLasting(id)) {
