@@ -377,7 +377,10 @@ export class Invariants {
       }
     }
     for (const [id, cell] of viewer.shown) {
-      for (const { server, value, to } of cell.values()) {
+      for (const shown of cell.values()) {
+        const { server, value, time } = shown
+        // After a return to a snapshot a server can publish a value with the same time again. A node that missed the gap sees no change.
+        const { to } = shown.to === Infinity ? shown : server.published.get(id)!.findLast((each) => isSame([value, time], each))!
         const { isReachable, since } = this.#relation(viewer, server)
         const goneAt = Math.max(server.heldUntil, server.endedAt, server.suspendedAt)
         const endedAt = Math.max(
