@@ -1,4 +1,4 @@
-import type { AsteriskSettings } from '../asterisk/settings.ts'
+import type { AsteriskSettings } from '../../asterisk/settings.ts'
 
 /** Whether FreePBX configures this Asterisk. `text` is that of extensions.conf, which then includes the dialplan that FreePBX generates. */
 export const isFreepbx = (text: string): boolean => /^#include +"?extensions_additional\.conf/m.test(text)
