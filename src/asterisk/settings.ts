@@ -23,6 +23,8 @@ export interface AsteriskSettings {
   readonly devicesLocal?: RegExp
   readonly mailboxesIn?: RegExp
   readonly mailboxesOut?: RegExp
+  /** Whether all servers read the same voicemail messages. Default: `separate`. */
+  readonly mailboxStorage?: 'separate' | 'shared'
 }
 
 export interface Credentials {
