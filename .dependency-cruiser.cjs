@@ -8,6 +8,10 @@ const rooms = {
   cli: ['control', 'asterisk', 'cluster', 'model'],
 }
 
+/** The folders of src/cluster from the bottom up. Each may import those before it, and the files that all of them stand on. */
+const layers = ['network', 'feed', 'storage', 'membership', 'replication']
+const ground = ['environment', 'version']
+
 /** Packages that only one room may use. */
 const owners = {
   cluster: '(yjs|lib0|libp2p|@libp2p|@chainsafe|@multiformats|it-[a-z-]+|classic-level)',
@@ -24,6 +28,14 @@ module.exports = {
     error('room-is-known', { path: '^src/[^/]+/', pathNot: path(Object.keys(rooms)) }, {}),
     ...Object.entries(rooms).map(([room, below]) =>
       error(`imports-of-${room}`, { path: path([room]) }, { path: '^src/', pathNot: path([room, ...below]) }),
+    ),
+    error('layer-is-known', { path: '^src/cluster/[^/]+/', pathNot: `^src/cluster/(${layers.join('|')})/` }, {}),
+    ...layers.map((layer, index) =>
+      error(
+        `imports-of-${layer}`,
+        { path: `^src/cluster/${layer}/` },
+        { path: '^src/cluster/', pathNot: `^src/cluster/(${[...layers.slice(0, index + 1), ...ground].join('|')})[/.]` },
+      ),
     ),
     ...Object.entries(owners).map(([room, packages]) =>
       error(`packages-of-${room}`, { path: '^src/', pathNot: path([room]) }, { path: `node_modules/${packages}/` }),

@@ -21,9 +21,9 @@ export type * from './cluster/views.ts'
 export type { WatchedChange } from './cluster/watch.ts'
 export { type ListenerOptions, type NodeEvent, TypedEventTarget } from './cluster/event-target.ts'
 export { pinoLog, type Cancel, type Clock, type Log, type PinoLike } from './cluster/environment.ts'
-export type { Identity } from './cluster/identity.ts'
-export type { Network, NetworkHandlers } from './cluster/network.ts'
-export type { Storage } from './cluster/storage.ts'
+export type { Identity } from './cluster/network/identity.ts'
+export type { Network, NetworkHandlers } from './cluster/network/network.ts'
+export type { Storage } from './cluster/storage/storage.ts'
 export {
   defineChannel,
   type AnyChannel,

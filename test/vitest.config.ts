@@ -4,6 +4,8 @@ import { defineConfig, type ViteUserConfig } from 'vitest/config'
 const source = join(import.meta.dirname, '..', 'src')
 /** Tests in virtual time. */
 const virtual = ['test/cluster/**/*.test.ts', 'test/examples/**/*.test.ts']
+/** Tests in virtual time that take minutes. */
+const long = ['test/long/**/*.test.ts']
 /** Tests that start other processes, or need the rights of root. */
 const live = ['test/live/**/*.test.ts']
 /** Tests that unpack a Debian system with a real Asterisk once, and start servers from it. */
@@ -17,11 +19,11 @@ const config: ViteUserConfig = defineConfig({
     testTimeout: 300_000,
     hookTimeout: 300_000,
     expect: { poll: { timeout: 60_000 } },
-    // The simulation of 200 servers keeps one of them busy.
     maxWorkers: 2,
     projects: [
       { extends: true, test: { name: 'virtual', include: virtual } },
-      { extends: true, test: { name: 'local', include: ['test/**/*.test.ts'], exclude: [...virtual, ...live, ...pbx] } },
+      { extends: true, test: { name: 'long', include: long } },
+      { extends: true, test: { name: 'local', include: ['test/**/*.test.ts'], exclude: [...virtual, ...long, ...live, ...pbx] } },
       // Real processes share two small cores, so one file runs after the other.
       { extends: true, test: { name: 'live', include: live, sequence: { groupOrder: 1 }, fileParallelism: false } },
       {

@@ -1,5 +1,5 @@
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
-import { dockerAddresses } from '../cluster/identity.ts'
+import { dockerAddresses } from '../cluster/network/identity.ts'
 import type { Node } from '../cluster/node.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import { matcher } from '../model/name.ts'

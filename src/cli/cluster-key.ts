@@ -1,3 +1,4 @@
+/** Makes and reads the file of the cluster key. */
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { readTextFile, unquoted } from '../control/text-file.ts'

@@ -1,3 +1,4 @@
+/** The commands that ask the running node, and how they print its answers. */
 import type { BridgeStatus } from '../asterisk/bridge.ts'
 import type { ControlClient } from '../control/client.ts'
 import type { ChangeEvent, EntryEvent, History } from '../control/schemas.ts'

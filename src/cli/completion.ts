@@ -1,3 +1,4 @@
+/** Completes commands, flags and names in a shell. */
 import type { ControlClient } from '../control/client.ts'
 import { deviceStates } from '../model/device-state.ts'
 

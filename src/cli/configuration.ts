@@ -1,3 +1,4 @@
+/** Combines flags, environment variables and the file into the settings of the program. */
 import { existsSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { readTextFile, unquoted, type TextFile } from '../control/text-file.ts'

@@ -1,3 +1,4 @@
+/** The commands of `-rx`, in the words and the layout of Asterisk's console. */
 import { createInterface } from 'node:readline/promises'
 import type { ControlClient } from '../control/client.ts'
 import type { Hint } from '../control/schemas.ts'

@@ -1,3 +1,4 @@
+/** `lampfield demo`: three nodes that share a lamp, and survive a crash and a cut. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,3 +1,4 @@
+/** Runs a program when the cluster state of a device changes. */
 import { execFile } from 'node:child_process'
 import type { Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
@@ -11,7 +12,6 @@ const waitingMax = 10_000
 /** What a program sees of the environment of this process. */
 const inherited = /^(PATH|HOME|USER|LANG|LC_.*|TZ)$/
 
-/** Runs a program when the cluster state of a device changes. */
 export class Hooks {
   readonly #log: Log
   readonly #dataDirectory: string

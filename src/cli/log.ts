@@ -1,3 +1,4 @@
+/** The log of the program. */
 import { destination, pino, stdTimeFunctions, type DestinationStream, type Logger } from 'pino'
 import type { Settings } from './settings.ts'
 import { paint, timeText, type Terminal } from './terminal.ts'

@@ -1,3 +1,4 @@
+/** Writes the manual page from the tables of commands and settings. */
 import type { Command } from './commands.ts'
 import { systemConfFile } from './configuration.ts'
 

@@ -1,3 +1,4 @@
+/** How long a planned restart of this node takes. The other servers keep its lamps until then. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
@@ -7,7 +8,6 @@ const mostMs = 60_000
 /** The machine can be busier than at the last restart. */
 const spare = 2
 
-/** How long a planned restart of this node takes. The other servers keep its lamps until then. */
 export class Restart {
   readonly #file: string
   #lastMs = 0

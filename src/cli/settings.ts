@@ -1,8 +1,9 @@
+/** The table of all settings. Flags, environment variables, the sample file and the reference follow from it. */
 import { accessSync, constants, existsSync } from 'node:fs'
 import { homedir, hostname } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import type { Address, AsteriskSettings } from '../asterisk/settings.ts'
-import { parseAddress, parseListen, parsePeer } from '../cluster/address.ts'
+import { parseAddress, parseListen, parsePeer } from '../cluster/network/address.ts'
 import { logLevels } from '../cluster/environment.ts'
 import { unquoted } from '../control/text-file.ts'
 import { deviceName } from '../model/device-name.ts'

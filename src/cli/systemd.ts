@@ -1,3 +1,4 @@
+/** The unit of the service, and what a node tells systemd. */
 import { spawn } from 'node:child_process'
 import { realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'

@@ -1,3 +1,4 @@
+/** Input and output of commands: colours, tables, and text that is safe to print. */
 import { styleText } from 'node:util'
 import type { MailboxCounts } from '../model/mailbox.ts'
 

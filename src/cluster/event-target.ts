@@ -1,3 +1,4 @@
+/** Typed events, with the interface of `EventTarget`. */
 import { onAbort } from './environment.ts'
 
 /** An event as listeners get it. */
@@ -76,9 +77,7 @@ export class TypedEventTarget<Events extends object> {
   #remove(name: keyof Events, isMeant: (registration: Registration) => boolean): void {
     const registrations = this.#registrations.get(name) ?? []
     for (const registration of registrations) if (isMeant(registration)) registration.removed.abort()
-    this.#registrations.set(
-      name,
-      registrations.filter((registration) => !registration.removed.signal.aborted),
-    )
+    const kept = registrations.filter((registration) => !registration.removed.signal.aborted)
+    this.#registrations.set(name, kept)
   }
 }

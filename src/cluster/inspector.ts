@@ -1,25 +1,21 @@
+/** Tells people and programs about a running node, in plain data: members, entries, alarms, and the comparison with other nodes. */
 import { keyFaultOf, reducerOf } from '../model/channel.ts'
 import type { ClusterState } from '../model/cluster-state.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import type { Entries, Entry } from '../model/reducer.ts'
 import { copyOf, refusalOf } from '../model/value.ts'
-import { hostOf } from './address.ts'
+import { hostOf } from './network/address.ts'
 import { pause, type Clock } from './environment.ts'
-import { isComplete, type Description, type Member } from './member.ts'
-import type { NodeStore } from './node-store.ts'
-import type { Replicator } from './replicator.ts'
-import type {
-  AlarmEvent,
-  ChannelView,
-  CheckedMember,
-  CheckReport,
-  EntryView,
-  Explanation,
-  MemberStatus,
-  MemberView,
-  RoundTripReport,
-  TimedMember,
-} from './views.ts'
+import { isComplete, type Description, type Member } from './membership/member.ts'
+import type { NodeStore } from './storage/node-store.ts'
+import type { Diagnosis } from './membership/diagnosis.ts'
+import { conflicts } from './membership/election.ts'
+import { isLive, type MemberStatus } from './membership/failure-detector.ts'
+import type { Memberlist } from './membership/memberlist.ts'
+import type { AntiEntropy } from './replication/anti-entropy.ts'
+import { fullMembers } from './replication/entry-limit.ts'
+import type { Replica } from './replication/replica.ts'
+import type { AlarmEvent, ChannelView, CheckedMember, CheckReport, EntryView, Explanation, MemberView, RoundTripReport } from './views.ts'
 
 export type Alarm = Omit<AlarmEvent, 'phase'>
 
@@ -33,7 +29,6 @@ const clockMaxMs = 5000
 /** A node that has met no other one after this time is the first of its cluster. */
 const aloneMs = 3000
 
-/** Answers the questions of people and programs about a running node, in plain data. */
 export class Inspector {
   /** The first name that the limit of entries refused. */
   refusedName: string | undefined
@@ -43,10 +38,12 @@ export class Inspector {
   startedAt = Number.POSITIVE_INFINITY
 
   constructor(
-    readonly replicator: Replicator,
-    readonly store: NodeStore,
+    readonly replica: Replica,
+    readonly memberlist: Memberlist,
+    readonly antiEntropy: Pick<AntiEntropy, 'sync' | 'isSyncing'>,
+    readonly diagnosis: Pick<Diagnosis, 'reasons'>,
+    readonly store: Pick<NodeStore, 'fault'>,
     readonly clock: Clock,
-    readonly entriesMax: number,
   ) {}
 
   members(): MemberView[] {
@@ -63,15 +60,13 @@ export class Inspector {
   }
 
   #hasCaughtUp(isEarly: boolean): boolean {
-    const { memberlist, own, isAsking } = this.replicator
-    const members = memberlist.all().filter(({ isIgnored }) => !isIgnored)
+    const members = this.memberlist.all().filter(({ isIgnored }) => !isIgnored)
     const known = new Set(members.filter((member) => member.feed.isActive && isComplete(member)).map(({ feed }) => feed.entity))
     // At first also those that discovery found, or that others passed on. Later these have ended, or cannot be reached.
     const others = members.filter(
-      ({ feed, status, isConnected }) =>
-        feed !== own && (status === undefined ? isEarly || isConnected : status !== 'dead' && status !== 'left'),
+      (member) => member !== this.memberlist.self && (member.status === undefined ? isEarly || member.isConnected : isLive(member)),
     )
-    return (!isEarly || (others.length > 0 && !isAsking)) && others.every(({ feed }) => known.has(feed.entity))
+    return (!isEarly || (others.length > 0 && !this.antiEntropy.isSyncing)) && others.every(({ feed }) => known.has(feed.entity))
   }
 
   /** Of all live members that publish a channel, the one that started first. */
@@ -92,19 +87,19 @@ export class Inspector {
   }
 
   statusOf(member: Member): MemberStatus {
-    return member.feed === this.replicator.own ? 'self' : (member.status ?? 'dead')
+    return member.feed === this.replica.own ? 'self' : (member.status ?? 'dead')
   }
 
   channels(roles: Description['channels']): ChannelView[] {
-    const live = this.replicator.memberlist.live()
+    const live = this.memberlist.live()
     const count = (channel: string, does: 'publish' | 'subscribe'): number =>
       live.filter(({ description }) => description?.channels.some((role) => role.channel === channel && role[does])).length
     return roles.map(({ channel, publish, subscribe }) => ({
       channel,
       publish,
       subscribe,
-      keys: subscribe ? this.replicator.states.get(channel)!.size : 0,
-      ownEntries: this.replicator.own.entryCounts.get(channel) ?? 0,
+      keys: subscribe ? this.replica.states.get(channel)!.size : 0,
+      ownEntries: this.replica.own.entryCounts.get(channel) ?? 0,
       publishers: count(channel, 'publish'),
       subscribers: count(channel, 'subscribe'),
     }))
@@ -112,7 +107,7 @@ export class Inspector {
 
   /** All entries whose key matches: those that count, or those of one server, which can be dead. */
   *allEntries(state: ClusterState, matches: (key: string) => boolean, server?: string): Generator<EntryView> {
-    if (server === undefined) for (const [key, entry] of state.orphans()) if (matches(key)) yield* this.#orphan(key, entry)
+    if (server === undefined) for (const [key, entry] of state.retained()) if (matches(key)) yield* this.#retained(key, entry)
     for (const member of this.#members()) {
       if (server === undefined ? !member.feed.isActive : !isNamed(member, server)) continue
       for (const found of member.feed.keys()) {
@@ -128,15 +123,14 @@ export class Inspector {
     const entries = this.#members().flatMap((member) => this.#entry(member, state, key) ?? [])
     const newest = state.newest(key)
     const isKnown = entries.some(({ entity, time }) => entity === newest?.entity && time === newest.time)
-    return newest === undefined || isKnown ? entries : [...entries, ...this.#orphan(key, newest)]
+    return newest === undefined || isKnown ? entries : [...entries, ...this.#retained(key, newest)]
   }
 
   /** A value that outlived its server, unless the key was unset. */
-  #orphan(key: string, { entity, value, time }: Entry): EntryView[] {
+  #retained(key: string, { entity, value, time }: Entry): EntryView[] {
     if (value === null) return []
-    return [
-      { key, entity, name: this.#nameOf(entity), value: copyOf(value), time, status: this.entityStatus(entity) ?? 'dead', counted: true },
-    ]
+    const status = this.entityStatus(entity) ?? 'dead'
+    return [{ key, entity, name: this.#nameOf(entity), value: copyOf(value), time, status, counted: true }]
   }
 
   explain(state: ClusterState, key: string): Explanation {
@@ -150,14 +144,8 @@ export class Inspector {
           ? 'No live server reports it.'
           : (reducer.explain?.(counted as unknown as Entries<unknown>) ??
             `The reducer "${reducer.name}" combines ${counted.length} entries.`)
-    return {
-      channel: state.channel.name,
-      key,
-      value: state.get(key),
-      entries: this.entries(state, key),
-      rule,
-      ...(setBy !== undefined && { setBy }),
-    }
+    const explanation = { channel: state.channel.name, key, value: state.get(key), entries: this.entries(state, key), rule }
+    return setBy === undefined ? explanation : { ...explanation, setBy }
   }
 
   #nameOf(entity: EntityId): string {
@@ -166,29 +154,29 @@ export class Inspector {
 
   /** Everything that an administrator should know now. */
   alarms(): Alarm[] {
-    const { memberlist, own } = this.replicator
-    const alarms: Alarm[] = memberlist.conflicts().map(([first, ...others]) => ({
+    const { memberlist, own, options } = this.replica
+    const alarms: Alarm[] = conflicts(memberlist.all(), memberlist.wasHeard).map(([first, ...others]) => ({
       kind: 'entity-conflict',
       entity: first!.feed.entity,
       sentence:
         `Several running servers have the entity ID ${first!.feed.entity}: ${[first!, ...others].map(placeOf).join(' and ')}. Only the states of ` +
         `${placeOf(first!)} count, because it started last. Give each server its own entity_id; if a data directory was copied, delete the copy.`,
     }))
-    alarms.push(...this.replicator.isolation.reasons().map((reason) => ({ ...reason, entity: own.entity })))
+    alarms.push(...this.diagnosis.reasons().map((reason) => ({ ...reason, entity: own.entity })))
     if (this.store.fault !== undefined) alarms.push({ kind: 'not-kept', entity: own.entity, sentence: this.store.fault })
-    for (const member of this.replicator.full()) {
+    for (const member of fullMembers(memberlist.live(), options.entriesMax)) {
       const name = member.feed === own && this.refusedName !== undefined ? `, such as ${this.refusedName}` : ''
       const sentence =
-        `${placeOf(member)} publishes more than its share of the ${this.entriesMax} entries that the cluster can have. It cannot add names${name}; ` +
+        `${placeOf(member)} publishes more than its share of the ${options.entriesMax} entries that the cluster can have. It cannot add names${name}; ` +
         `all others stay. Withdraw devices that do not exist any more, or raise entries_max on all servers.`
       alarms.push({ kind: 'entry-limit', entity: member.feed.entity, sentence })
     }
-    const rules = memberlist.get(own.peer).description?.channels ?? []
-    for (const state of this.replicator.states.values()) alarms.push(...this.#refusals(state))
+    const rules = memberlist.self.description?.channels ?? []
+    for (const state of this.replica.states.values()) alarms.push(...this.#refusals(state))
     for (const member of memberlist.live()) {
       const { isIgnored, entries, description } = member
       if (isIgnored) {
-        const sentence = `The states of ${placeOf(member)} are ignored: it publishes ${entries} entries, and entries_max of this server is ${this.entriesMax}. Give all servers the same, higher one.`
+        const sentence = `The states of ${placeOf(member)} are ignored: it publishes ${entries} entries, and entries_max of this server is ${options.entriesMax}. Give all servers the same, higher one.`
         alarms.push({ kind: 'entry-limit', entity: description?.entity ?? own.entity, sentence })
       }
       if (description === undefined) continue
@@ -225,7 +213,7 @@ export class Inspector {
 
   /** Compares with each member what both have and what counts. The cluster state follows from that. */
   async check(signal: AbortSignal | undefined): Promise<CheckReport> {
-    const others = this.#members().filter((member) => member.feed !== this.replicator.own && member.status !== 'left')
+    const others = this.#members().filter((member) => member.feed !== this.replica.own && member.status !== 'left')
     const members = await Promise.all(others.map((member) => this.#checkMember(member, signal)))
     const present = this.alarms()
     const alarms = [...new Set(present.map(({ sentence }) => sentence))]
@@ -240,7 +228,7 @@ export class Inspector {
     const members = connected.map((member) => ({ member, questionMs: [] as number[], changeMs: [] as number[] }))
     for (let number = 0; number < changes && signal?.aborted !== true; number += 1) {
       await Promise.all(
-        members.map(async ({ member, questionMs }) => questionMs.push(await this.#time(() => this.replicator.ask(member.peer)))),
+        members.map(async ({ member, questionMs }) => questionMs.push(await this.#time(() => this.antiEntropy.sync(member.peer)))),
       )
       const startedAt = this.clock.now()
       change(number)
@@ -250,13 +238,10 @@ export class Inspector {
         }),
       )
     }
-    const views = members.map(({ member, questionMs, changeMs }): TimedMember => ({
-      entity: member.feed.entity,
-      name: member.description!.name,
-      questionMs,
-      changeMs,
-    }))
-    return { changes, members: views }
+    return {
+      changes,
+      members: members.map(({ member, ...times }) => ({ entity: member.feed.entity, name: member.description!.name, ...times })),
+    }
   }
 
   #entry(member: Member, state: ClusterState, key: string): EntryView | undefined {
@@ -265,20 +250,13 @@ export class Inspector {
     const newest = state.newest(key)
     const [value, time] = feed.get(channel.name, key) ?? []
     if (time === undefined || refusalOf(channel, value) !== undefined || keyFaultOf(channel, key) !== undefined) return undefined
-    return {
-      key,
-      entity: feed.entity,
-      name: description!.name,
-      value: copyOf(value),
-      time,
-      status: this.statusOf(member),
-      counted: feed.isActive || (newest?.entity === feed.entity && newest.time === time),
-    }
+    const counted = feed.isActive || (newest?.entity === feed.entity && newest.time === time)
+    return { key, entity: feed.entity, name: description!.name, value: copyOf(value), time, status: this.statusOf(member), counted }
   }
 
   /** All members that have introduced themselves. Of an entity that restarted, only the newest one. */
   #members(): Member[] {
-    const members = this.replicator.memberlist.all().filter(({ status, description }) => status !== undefined && description !== undefined)
+    const members = this.memberlist.all().filter(({ status, description }) => status !== undefined && description !== undefined)
     const isNewest = (member: Member): boolean =>
       !members.some(
         ({ feed, description }) => feed.entity === member.feed.entity && description!.incarnation > member.description!.incarnation,
@@ -287,9 +265,9 @@ export class Inspector {
   }
 
   #view(member: Member, alarms: readonly Alarm[]): MemberView {
-    const { description, statusAt, heardAt, feed } = member
+    const { description, health, feed } = member
     const now = this.clock.now()
-    const isSelf = feed === this.replicator.own
+    const isSelf = feed === this.replica.own
     const { entity, name, incarnation, addresses, channels, facts = {} } = description!
     return {
       entity,
@@ -300,11 +278,11 @@ export class Inspector {
       addresses,
       channels: channels.map(({ channel, publish, subscribe }) => ({ channel, publish, subscribe })),
       incarnation,
-      statusForMs: Math.round(now - statusAt),
-      heardAgoMs: isSelf ? 0 : Math.round(now - heardAt),
+      statusForMs: Math.round(now - health.statusAt),
+      heardAgoMs: isSelf ? 0 : Math.round(now - health.heardAt),
       roundTripMs: member.roundTripMs,
       complete: isComplete(member),
-      entries: isSelf ? this.replicator.own.entryCount : member.entries,
+      entries: isSelf ? this.replica.own.entryCount : member.entries,
       alarms: alarms.filter((alarm) => alarm.entity === entity).map(({ sentence }) => sentence),
       facts,
     }
@@ -312,27 +290,18 @@ export class Inspector {
 
   async #checkMember(member: Member, signal: AbortSignal | undefined): Promise<CheckedMember> {
     const { entity, name } = member.description!
+    const unreachable = (finding: string): CheckedMember => ({ entity, name, verdict: 'unreachable', findings: [finding] })
     let findings: string[] = []
     for (let look = 0; look < looks.count; look += 1) {
       if (look > 0) await pause(this.clock, looks.pauseMs, signal)
       if (member.status === 'dead')
-        return {
-          entity,
-          name,
-          verdict: 'unreachable',
-          findings: ['it has ended or is cut off: start it, mend the network, or forget it if it was taken away'],
-        }
+        return unreachable('it has ended or is cut off: start it, mend the network, or forget it if it was taken away')
       if (isRelayed(member))
-        return {
-          entity,
-          name,
-          verdict: 'unreachable',
-          findings: ['it is alive, and its states arrive through other servers: run the check there to compare it'],
-        }
+        return unreachable('it is alive, and its states arrive through other servers: run the check there to compare it')
       try {
         findings = await this.#compare(member)
       } catch (error) {
-        return { entity, name, verdict: 'unreachable', findings: [`it does not answer this node: ${(error as Error).message}`] }
+        return unreachable(`it does not answer this node: ${(error as Error).message}`)
       }
       if (findings.length === 0) return { entity, name, verdict: 'agrees', findings }
     }
@@ -340,8 +309,8 @@ export class Inspector {
   }
 
   async #compare(member: Member): Promise<string[]> {
-    const standing = await this.replicator.ask(member.peer)
-    const theirs = new Map(standing.map((each) => [each.peer, each]))
+    const feeds = await this.antiEntropy.sync(member.peer)
+    const theirs = new Map(feeds.map((each) => [each.peer, each]))
     return this.#members().flatMap(({ feed, description }) => {
       const { length = 0, counts = 0 } = theirs.get(feed.peer) ?? {}
       const name = description!.name
@@ -355,10 +324,10 @@ export class Inspector {
   }
 
   async #isConfirmed(member: Member, deadline: number): Promise<boolean> {
-    const { own } = this.replicator
+    const { own } = this.replica
     while (member.isConnected && this.clock.now() < deadline) {
-      const standing = await this.replicator.ask(member.peer).catch(() => [])
-      const copy = standing.find(({ peer }) => peer === own.peer)
+      const feeds = await this.antiEntropy.sync(member.peer).catch(() => [])
+      const copy = feeds.find(({ peer }) => peer === own.peer)
       if (!own.hasChanges && copy !== undefined && copy.length >= own.length) return true
     }
     return false

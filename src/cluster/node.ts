@@ -1,3 +1,4 @@
+/** The node, as programs use it. It puts the parts of the engine together, and starts and stops them. */
 import { resolve } from 'node:path'
 import { isLasting, keyFaultOf, type ChannelReference, type SummaryOf, type ValueOf } from '../model/channel.ts'
 import type { ClusterState } from '../model/cluster-state.ts'
@@ -5,32 +6,29 @@ import { derivedEntityId, parseEntityId, type EntityId } from '../model/entity-i
 import { invalid, LampfieldError } from '../model/error.ts'
 import { matcher } from '../model/name.ts'
 import { copyOf, publishable } from '../model/value.ts'
-import { parsePeer } from './address.ts'
-import { every, onAbort, pause } from './environment.ts'
+import { parsePeer } from './network/address.ts'
+import { every, onAbort, pause, type Cancel } from './environment.ts'
 import { TypedEventTarget, type ListenerOptions, type NodeEvent } from './event-target.ts'
-import { interfaceEntityId } from './identity.ts'
+import { interfaceEntityId } from './network/identity.ts'
 import { Inspector, isNamed, type Alarm } from './inspector.ts'
-import { tidyUnset } from './lasting.ts'
-import { Libp2pNetwork } from './libp2p-network.ts'
-import type { Description, Member } from './member.ts'
-import type { Network } from './network.ts'
-import { NodeStore } from './node-store.ts'
+import { Libp2pNetwork } from './network/libp2p-network.ts'
+import type { Description, Member } from './membership/member.ts'
+import type { Network } from './network/network.ts'
+import { NodeStore } from './storage/node-store.ts'
 import { readOptions, type NodeOptions, type OpenChannel, type Settings } from './options.ts'
-import { Replicator } from './replicator.ts'
-import type { Stored } from './segment.ts'
-import type {
-  ChangeEvent,
-  ChannelView,
-  CheckReport,
-  ChannelEvents,
-  EntryView,
-  Explanation,
-  MemberStatus,
-  MemberView,
-  NodeEvents,
-  RoundTripReport,
-  ValueView,
-} from './views.ts'
+import { OwnFeed } from './feed/feed.ts'
+import { Diagnosis } from './membership/diagnosis.ts'
+import { Dialler } from './membership/dialler.ts'
+import { hasEnded, type FailureDetector, type MemberStatus } from './membership/failure-detector.ts'
+import { Memberlist } from './membership/memberlist.ts'
+import { AntiEntropy } from './replication/anti-entropy.ts'
+import { hasRoom } from './replication/entry-limit.ts'
+import { keysOnlyOf, tidyUnset } from './replication/lasting.ts'
+import { Replica } from './replication/replica.ts'
+import { Replicator } from './replication/replicator.ts'
+import type { Stored } from './feed/segment.ts'
+import type { ChangeEvent, ChannelEvents, ChannelView, CheckReport, EntryView, Explanation } from './views.ts'
+import type { MemberView, NodeEvents, RoundTripReport, ValueView } from './views.ts'
 import { Watch, type WatchedChange } from './watch.ts'
 
 export type NodeStatus = 'idle' | 'starting' | 'running' | 'stopping' | 'stopped'
@@ -84,7 +82,13 @@ interface Running {
   incarnation: number
   readonly store: NodeStore
   readonly network: Network
+  readonly memberlist: Memberlist
+  readonly detector: FailureDetector
+  readonly dialler: Dialler
+  readonly diagnosis: Diagnosis
+  readonly replica: Replica
   readonly replicator: Replicator
+  readonly antiEntropy: AntiEntropy
   readonly inspector: Inspector
   /** Aborted when the node stops. */
   readonly ending: AbortController
@@ -112,6 +116,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   readonly #events: (readonly [name: keyof NodeEvents, detail: any])[] = []
   /** The last start or stop, while it is under way. */
   #turn: Promise<void> | undefined
+  #cancelMaintenance: Cancel = () => {}
 
   constructor(options: NodeOptions = {}) {
     super()
@@ -193,7 +198,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       const running = (this.#running = this.#create(await NodeStore.open(this.#settings)))
       await this.#restore(running)
       await prepare?.()
-      if (signal?.aborted !== true) await running.replicator.start()
+      if (signal?.aborted !== true) await this.#join(running)
       running.inspector.startedAt = this.#settings.clock.now()
       if (signal?.aborted === true) throw aborted(signal)
       this.#status = 'running'
@@ -215,16 +220,20 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     value: ValueOf<Reference>,
     { kept = true, time }: SetOptions = {},
   ): Promise<void> {
-    const { replicator, store, inspector } = this.#active
+    const { memberlist, replica, replicator, store, inspector } = this.#active
     const { channel } = this.#published(reference)
     const fault = keyFaultOf(channel, key)
     if (fault !== undefined) throw invalid(`"${key.slice(0, 40)}" is not a key of ${channel.name}: ${fault}`)
     const published = publishable(channel, value)
-    if (!replicator.hasRoomFor(channel.name, key)) {
+    const isKnownName = replica.states.get(channel.name)?.newest(key) !== undefined
+    if (
+      replica.own.get(channel.name, key) === undefined &&
+      !hasRoom(memberlist.self, memberlist.live(), this.#settings.entriesMax, isKnownName)
+    ) {
       inspector.refusedName ??= key
       throw new LampfieldError('limit-reached', `this server cannot add ${key}: the cluster has too many entries (entries_max)`)
     }
-    const entry: Stored = [published, time ?? Math.max(this.#settings.clock.wallMs(), replicator.newestTime(channel.name, key) + 1)]
+    const entry: Stored = [published, time ?? Math.max(this.#settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)]
     replicator.set(channel.name, key, entry)
     await store.keepEntry(channel, key, kept ? entry : undefined)
   }
@@ -233,12 +242,12 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   async unset(reference: ChannelReference, key: string): Promise<boolean> {
     // Handlers of connections that close often run after the node has stopped.
     if (this.#status === 'stopped') return false
-    const { replicator, store } = this.#active
+    const { replica, replicator, store } = this.#active
     const { channel } = this.#published(reference)
     if (isLasting(channel, key)) {
-      if (replicator.states.get(channel.name)?.get(key) === undefined) return false
+      if (replica.states.get(channel.name)?.get(key) === undefined) return false
       // The other nodes remember this entry too, so that no older value returns.
-      const entry: Stored = [null, Math.max(this.#settings.clock.wallMs(), replicator.newestTime(channel.name, key) + 1)]
+      const entry: Stored = [null, Math.max(this.#settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)]
       replicator.set(channel.name, key, entry)
       await store.keepEntry(channel, key, entry)
       return true
@@ -389,25 +398,18 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
    */
   async forget(server: string): Promise<boolean> {
     const running = this.#active
-    const { memberlist } = running.replicator
+    const { memberlist, replica } = running
     const named = memberlist.all().filter((member) => isNamed(member, server))
-    const ended = named.filter(({ status }) => status === 'dead' || status === 'left')
+    const ended = named.filter(hasEnded)
     if (ended.length === 0 && named.length > 0) throw invalid(`${server} is alive: stop its node first`)
     for (const member of ended) memberlist.forget(member)
     this.#describe(running)
-    await this.#unsetMailboxesOf(ended.map(({ feed }) => feed.entity))
-    return ended.length > 0
-  }
-
-  /** The counts of a mailbox outlive their server. Those that another server reports too stay. */
-  async #unsetMailboxesOf(entities: readonly EntityId[]): Promise<void> {
-    const { memberlist, states } = this.#active.replicator
-    const state = states.get('mwi')
-    if (state === undefined || this.#settings.channels.get('mwi')?.publish !== true) return
-    const isReported = (key: string): boolean => memberlist.live().some(({ feed }) => (feed.get('mwi', key)?.[0] ?? null) !== null)
-    for (const key of state.keys()) {
-      if (entities.includes(state.newest(key)?.entity ?? '') && !isReported(key)) await this.unset('mwi', key)
+    const [entities, live] = [ended.map(({ feed }) => feed.entity), memberlist.live().map(({ feed }) => feed)]
+    for (const state of replica.states.values()) {
+      if (state.channel.isForgottenWithServer !== true || !this.#channel(state.channel).publish) continue
+      for (const key of keysOnlyOf(entities, state, live)) await this.unset(state.channel, key)
     }
+    return ended.length > 0
   }
 
   channels(): ChannelView[] {
@@ -416,13 +418,13 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
 
   /** Counters and gauges by name. */
   stats(): Readonly<Record<string, number>> {
-    const { replicator, network } = this.#active
-    const members = replicator.memberlist.all()
+    const { memberlist, replica, network } = this.#active
+    const members = memberlist.all()
     return {
       members_alive: members.filter(({ status }) => status === 'alive').length,
-      connections: replicator.memberlist.connections().length,
+      connections: memberlist.connections().length,
       entries: members.reduce((sum, { feed, entries }) => sum + (feed.isActive ? entries : 0), 0),
-      own_entries: replicator.own.entryCount,
+      own_entries: replica.own.entryCount,
       alarms: this.#alarms.size,
       ...network.stats(),
     }
@@ -451,7 +453,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   /** Replaces the option `peers`. Connections stay as they are. */
   usePeers(peers: readonly string[]): void {
     this.#settings = { ...this.#settings, peers: peers.map(parsePeer) }
-    this.#active.replicator.dialler.setSeeds(this.#settings.peers)
+    this.#active.dialler.setSeeds(this.#settings.peers)
   }
 
   /** Tells the other nodes of the program around this one, such as the address of its page: see `members()`. It is asked at each heartbeat. */
@@ -524,22 +526,26 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   }
 
   #state(reference: ChannelReference): ClusterState {
-    const { replicator } = this.#active
+    const { replica } = this.#active
     const { channel, subscribe } = this.#channel(reference)
-    if (subscribe) return replicator.states.get(channel.name)!
+    if (subscribe) return replica.states.get(channel.name)!
     throw new LampfieldError('channel-closed', `this node does not subscribe to the channel ${channel.name}`)
   }
 
   #create(store: NodeStore): Running {
-    const { identity, clock, heartbeatMs, entriesMax, channels } = this.#settings
+    const { identity, clock, heartbeatMs, entriesMax, channels, mdns } = this.#settings
     const network = this.#settings.network?.() ?? new Libp2pNetwork(this.#settings)
-    const replicator = new Replicator({
-      identity: identity(),
-      network,
-      clock,
-      heartbeatMs,
+    const own = new OwnFeed(identity())
+    const memberlist = new Memberlist(own, network, clock, heartbeatMs, (member) => {
+      replica.activate()
+      this.#reportMember(member)
+      if (member.status === 'suspect' && member.health.accusers.has(own.peer)) replicator.commitSoon()
+    })
+    const { detector } = memberlist
+    const dialler = new Dialler(memberlist, detector, network, clock)
+    const diagnosis = new Diagnosis(memberlist, dialler, network, clock, mdns !== false)
+    const replica: Replica = new Replica(own, memberlist, clock, {
       entriesMax,
-      isSearching: this.#settings.mdns !== false,
       channels: [...channels.values()].map(({ channel }) => channel),
       onEntry: (channel, key, entity, entry) => {
         if (channels.get(channel)!.subscribe)
@@ -549,20 +555,46 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
         if (channels.get(channel)!.subscribe) this.emit('change', { channel, key, before, after: copyOf(after), by })
       },
       onNewest: (channel, key) => {
-        const state = replicator.states.get(channel)!
+        const state = replica.states.get(channel)!
         // What this node publishes itself is on disk already.
-        if (!state.hasNewest(replicator.own, key)) store.keepNewest(state.channel, key, state.newest(key))
+        if (!state.hasNewest(own, key)) store.keepNewest(state.channel, key, state.newest(key))
       },
-      onMember: (member) => this.#reportMember(member),
-      onUpkeep: () => this.#upkeep(),
+      onDescription: (member) => this.#reportMember(member),
+      onMissing: (peer) => antiEntropy.fetch(peer),
+      onFeedEnded: () => antiEntropy.compareSoon(),
     })
-    const inspector = new Inspector(replicator, store, clock, entriesMax)
-    return { entity: '', incarnation: 0, store, network, replicator, inspector, ending: new AbortController() }
+    const replicator = new Replicator(own, replica, memberlist, detector, network, clock)
+    const antiEntropy = new AntiEntropy(replica, replicator, memberlist, network, clock)
+    const inspector = new Inspector(replica, memberlist, antiEntropy, diagnosis, store, clock)
+    const parts = { store, network, memberlist, detector, dialler, diagnosis, replica, replicator, antiEntropy, inspector }
+    return { ...parts, entity: '', incarnation: 0, ending: new AbortController() }
+  }
+
+  async #join(running: Running): Promise<void> {
+    const { network, memberlist, detector, dialler, diagnosis, replicator, antiEntropy } = running
+    await replicator.prepare()
+    await network.start(replicator.own.identity, {
+      onMessage: (data, neighbour) => replicator.hear(data, neighbour),
+      onRequest: (peer, data) => antiEntropy.respond(peer, data),
+      onConnect: (peer) => {
+        memberlist.connected(peer)
+        antiEntropy.fetch(peer)
+      },
+      onDisconnect: (peer, host) => memberlist.disconnected(peer, host),
+      onDiscover: (peer, addresses) => dialler.found(peer, addresses),
+      onGreeting: (peer, isAck) => memberlist.hearProbe(peer, isAck),
+      onObstacle: (obstacle) => diagnosis.note(obstacle),
+    })
+    replicator.isPublishing = true
+    this.#maintain(running)
+    detector.start()
+    dialler.start()
+    replicator.commit()
   }
 
   /** Continues with what the data directory holds. */
   async #restore(running: Running): Promise<void> {
-    const { store, replicator } = running
+    const { store, dialler, replica, replicator } = running
     const { entityId, dataDirectory, clock, peers, channels } = this.#settings
     const machine = interfaceEntityId() ?? replicator.own.peer
     const seed = dataDirectory === undefined ? replicator.own.peer : `${machine} ${resolve(dataDirectory)}`
@@ -570,17 +602,20 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     running.incarnation = Math.max(clock.wallMs(), store.incarnation + 1)
     await store.begin(running.entity, running.incarnation)
     this.#describe(running)
-    for (const { channel, key, entry } of store.takeNewest()) replicator.states.get(channel)?.remember(key, entry)
+    for (const { channel, key, entry } of store.takeNewest()) replica.states.get(channel)?.remember(key, entry)
     const own = store.takeEntries((channel) => channels.get(channel)?.publish === true)
     for (const { channel, key, entry } of own) replicator.set(channel, key, entry)
-    replicator.dialler.setSeeds(peers, store.addresses)
+    dialler.setSeeds(peers, store.addresses)
   }
 
   async #end(returnMs: number): Promise<void> {
     const running = this.#running
     running?.ending.abort()
     for (const watch of this.#watches.keys()) watch.end()
-    await running?.replicator.stop(returnMs)
+    running?.replicator.stop(returnMs)
+    this.#cancelMaintenance()
+    for (const part of [running?.antiEntropy, running?.detector, running?.dialler]) part?.stop()
+    await running?.network.stop()
     this.#running = undefined
     await running?.store.close()
     this.#reported.clear()
@@ -589,40 +624,31 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   }
 
   #roles(): Description['channels'] {
-    return [...this.#settings.channels.values()].map(({ channel, publish, subscribe, rule }) => ({
-      channel: channel.name,
-      publish,
-      subscribe,
-      rule,
-    }))
+    return [...this.#settings.channels.values()].map((open) => ({ ...open, channel: open.channel.name }))
   }
 
-  #describe({ replicator, network, entity, incarnation }: Running): void {
+  #describe({ memberlist, replicator, network, entity, incarnation }: Running): void {
     const { entityId, storage, dataDirectory } = this.#settings
-    const forgets = replicator.memberlist.forgotten()
-    const about = {
-      entity,
-      name: this.name,
-      incarnation,
-      channels: this.#roles(),
-      addresses: network.addresses(),
-      facts: this.#facts(),
-      // Without any of these, the next start is another entity.
-      isTemporary: entityId === undefined && storage === undefined && dataDirectory === undefined,
-    }
+    const forgets = memberlist.forgotten()
+    // Without any of these, the next start is another entity.
+    const isTemporary = entityId === undefined && storage === undefined && dataDirectory === undefined
+    const [channels, addresses, facts] = [this.#roles(), network.addresses(), this.#facts()]
+    const about = { entity, name: this.name, incarnation, channels, addresses, facts, isTemporary }
     replicator.describe(forgets.length === 0 ? about : { ...about, forgets })
   }
 
-  #upkeep(): void {
-    const running = this.#active
+  /** It has a timer of its own, because a node that publishes changes all the time sends no heartbeats. */
+  #maintain(running: Running): void {
+    const { store, memberlist, replica, replicator, antiEntropy, incarnation } = running
+    this.#cancelMaintenance = this.#settings.clock.after(memberlist.heartbeatMs, () => this.#maintain(running))
     this.#describe(running)
     this.#reportAlarms(running)
-    const { store, replicator, incarnation } = running
     store.retry(incarnation)
-    tidyUnset(replicator, store, this.#settings.clock)
-    const known = new Set(replicator.memberlist.all().map(({ feed }) => feed.entity))
+    tidyUnset(replica.states, replicator, store, this.#settings.clock)
+    const known = new Set(memberlist.all().map(({ feed }) => feed.entity))
     for (const entity of this.#reported.keys()) if (!known.has(entity)) this.#reported.delete(entity)
-    store.keepAddresses(replicator.memberlist.connections().flatMap(({ description }) => description?.addresses ?? []))
+    store.keepAddresses(memberlist.connections().flatMap(({ description }) => description?.addresses ?? []))
+    antiEntropy.tick()
   }
 
   #reportMember({ feed, description }: Member): void {

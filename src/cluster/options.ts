@@ -1,13 +1,14 @@
+/** The options of a node, their defaults and their checks. */
 import { hostname } from 'node:os'
 import { deviceStateChannel, mwiChannel, reducerOf, type AnyChannel, type ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'
 import { invalid } from '../model/error.ts'
 import { nameFault } from '../model/name.ts'
-import { parseListen, parsePeer } from './address.ts'
+import { parseListen, parsePeer } from './network/address.ts'
 import { silentLog, systemClock, type Clock, type Log } from './environment.ts'
-import { createIdentity, type Identity } from './identity.ts'
-import type { Network } from './network.ts'
-import type { Storage } from './storage.ts'
+import { createIdentity, type Identity } from './network/identity.ts'
+import type { Network } from './network/network.ts'
+import type { Storage } from './storage/storage.ts'
 
 /** How a node takes part in a channel. */
 export interface ChannelOption {
@@ -127,12 +128,8 @@ export function readOptions(options: NodeOptions): Settings {
   }
 }
 
-function readChannels({
-  channels = ['device_state', 'mwi'],
-  latestDevices = [],
-  dataDirectory,
-  storage,
-}: NodeOptions): Map<string, OpenChannel> {
+function readChannels(options: NodeOptions): Map<string, OpenChannel> {
+  const { channels = ['device_state', 'mwi'], latestDevices = [], dataDirectory, storage } = options
   const open = new Map<string, OpenChannel>()
   for (const option of channels) {
     const { channel: reference, publish = true, subscribe = true } = isChannelOption(option) ? option : { channel: option }

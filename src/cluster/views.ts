@@ -1,8 +1,9 @@
+/** The plain data that a node returns and emits. */
 import type { ChannelRole, SummaryOf, ValueOf } from '../model/channel.ts'
 import type { EntityId } from '../model/entity-id.ts'
+import type { MemberStatus } from './membership/failure-detector.ts'
 
-/** `self` is this node. The entries of alive and suspect members count. */
-export type MemberStatus = 'self' | 'alive' | 'suspect' | 'dead' | 'left'
+export type { MemberStatus }
 
 /** A member as listings show it. Like all views it is plain data and can be printed as JSON. */
 export interface MemberView {
@@ -20,7 +21,7 @@ export interface MemberView {
   readonly statusForMs: number
   /** Milliseconds since its last message. */
   readonly heardAgoMs: number
-  /** The last measured time of a question and its answer. Undefined without a direct connection. */
+  /** The last measured time of a sync request and its response. Undefined without a direct connection. */
   readonly roundTripMs: number | undefined
   /** Whether this node has all its updates. */
   readonly complete: boolean
@@ -96,7 +97,7 @@ export interface CheckReport {
 export interface TimedMember {
   readonly entity: EntityId
   readonly name: string
-  /** The time of a question and its answer without a change, in milliseconds. */
+  /** The time of a sync request and its response without a change, in milliseconds. */
   readonly questionMs: readonly number[]
   /** From each change until the member confirmed it, in milliseconds. A change that was not confirmed within two seconds is missing. */
   readonly changeMs: readonly number[]

@@ -1,3 +1,7 @@
+/**
+ * Changes for `for await`. A reader that is slower than the changes gets the last value of each key, so that the waiting changes never
+ * take more memory than the keys.
+ */
 import type { ChangeEvent } from './views.ts'
 
 /** A change as a reader of `watch` gets it. */
@@ -10,10 +14,6 @@ export interface WatchedChange<Value = unknown> extends Omit<ChangeEvent<Value>,
   readonly skipped: number
 }
 
-/**
- * Changes for `for await`. A reader that is slower than the changes gets the last value of each key, so that the waiting changes never
- * take more memory than the keys.
- */
 export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChange<Value>> {
   readonly #waiting = new Map<string, WatchedChange<Value>>()
   #readers: ((result: IteratorResult<WatchedChange<Value>, undefined>) => void)[] = []
@@ -29,12 +29,7 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
     if (reader !== undefined) reader({ done: false, value: { ...change, skipped: 0 } })
     // The reader never saw the key, and it is gone again.
     else if (known !== undefined && known.before === undefined && change.after === undefined) this.#waiting.delete(change.key)
-    else
-      this.#waiting.set(change.key, {
-        ...change,
-        before: known === undefined ? change.before : known.before,
-        skipped: (known?.skipped ?? -1) + 1,
-      })
+    else this.#waiting.set(change.key, { ...change, before: (known ?? change).before, skipped: (known?.skipped ?? -1) + 1 })
   }
 
   next(): Promise<IteratorResult<WatchedChange<Value>, undefined>> {

@@ -1,3 +1,4 @@
+/** Decides which HTTP requests over TCP are allowed. */
 import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { invalid } from '../model/error.ts'

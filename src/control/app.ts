@@ -1,3 +1,4 @@
+/** The HTTP application: puts routes, OpenAPI, errors and the page together. */
 import { readFile } from 'node:fs/promises'
 import { STATUS_CODES } from 'node:http'
 import { join } from 'node:path'

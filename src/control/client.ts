@@ -1,3 +1,4 @@
+/** The client with which commands ask a node over HTTP. */
 import { request, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'

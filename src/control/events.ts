@@ -1,3 +1,4 @@
+/** Streams of server-sent events. */
 import type { ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
 import { pause, type Clock } from '../cluster/environment.ts'

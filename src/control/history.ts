@@ -1,3 +1,7 @@
+/**
+ * The latest events of the node, up to a fixed number. Event streams read from here, so a slow or returning reader costs no memory of its
+ * own. It also answers why a lamp was red some time ago.
+ */
 import type { Clock } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
 import type { NodeEvents } from '../cluster/views.ts'
@@ -16,10 +20,6 @@ type EventOf<Type extends EventType> = Type extends EventType
 /** An event of the node with its number, which grows by one. */
 export type KeptEvent = EventOf<EventType>
 
-/**
- * The latest events of the node, up to a fixed number. Event streams read from here, so a slow or returning reader costs no memory of its
- * own. It also answers why a lamp was red some time ago.
- */
 export class History {
   readonly clock: Clock
   readonly #events: KeptEvent[] = []

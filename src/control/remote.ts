@@ -1,3 +1,4 @@
+/** Reaches the HTTP interface of a node on another machine. */
 import { request, type ClientRequest, type RequestOptions } from 'node:http'
 import { request as requestOverTls } from 'node:https'
 import { invalid, LampfieldError } from '../model/error.ts'

@@ -1,3 +1,4 @@
+/** The HTTP routes for devices, mailboxes, members and health. */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { Readable } from 'node:stream'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'

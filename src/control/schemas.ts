@@ -1,3 +1,4 @@
+/** The shapes of HTTP requests and responses. */
 import { Type, type Static, type TProperties, type TSchema } from 'typebox'
 import { logLevels } from '../cluster/environment.ts'
 import { deviceStates } from '../model/device-state.ts'

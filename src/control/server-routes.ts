@@ -1,3 +1,4 @@
+/** The HTTP routes about one server. */
 import { Type } from 'typebox'
 import { apiRoot } from './client.ts'
 import { about, notFound, pathEnd, type App, type Sources } from './routes.ts'

@@ -1,3 +1,4 @@
+/** Serves the HTTP application on a socket in the data directory, and over TCP. */
 import { once } from 'node:events'
 import { chmod, rm } from 'node:fs/promises'
 import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from 'node:http'

@@ -1,3 +1,4 @@
+/** Reads files that people edit, in the encodings in which editors save them. */
 import { readFileSync } from 'node:fs'
 import { LampfieldError } from '../model/error.ts'
 

@@ -1,3 +1,4 @@
+/** Reads the token for HTTP. */
 import { statSync } from 'node:fs'
 import { LampfieldError } from '../model/error.ts'
 import { readTextFile, unquoted } from './text-file.ts'

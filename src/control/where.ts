@@ -1,3 +1,4 @@
+/** Tells a dialplan on which servers a phone can be reached. */
 import { Type } from 'typebox'
 import type { Node } from '../cluster/node.ts'
 import type { DeviceState } from '../model/device-state.ts'

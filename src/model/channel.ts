@@ -1,3 +1,4 @@
+/** Event channels: what a kind of state consists of, and the built-in ones. */
 import { isDeviceState, type DeviceState } from './device-state.ts'
 import { invalid } from './error.ts'
 import { isMailboxCounts, mailboxFault, type MailboxCounts } from './mailbox.ts'
@@ -25,6 +26,8 @@ export interface Channel<Value, Summary = Value> {
    * then gets this one entry. The value null stands for a key that was unset. Default: no key.
    */
   readonly lasting?: boolean | ((key: string) => boolean)
+  /** @internal Whether `Node.forget` unsets the lasting keys that only the forgotten server has. */
+  readonly isForgottenWithServer?: boolean
   /** States why the check refuses a value, or returns undefined. A schema does. */
   readonly valueFault?: (value: unknown) => string | undefined
   /** States what is wrong with a key, or returns undefined. Default: every name is right. */
@@ -151,6 +154,7 @@ export const mwiChannel: Channel<MailboxCounts> = {
   reducer: mailboxReducer,
   persistent: true,
   lasting: true,
+  isForgottenWithServer: true,
   keyFault: mailboxFault,
 }
 

@@ -1,3 +1,9 @@
+/**
+ * The cluster state of one channel: for each key the reduced entries of all active publishers. It stores no entries, only who publishes
+ * them. The result depends on the entries and not on the order of their arrival, so all nodes compute the same one.
+ *
+ * A lasting key is different: it keeps its newest entry also when the publisher has ended. The value null means that it was unset.
+ */
 import { hash } from 'node:crypto'
 import { isLasting, keyFaultOf, reducerOf, type AnyChannel } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
@@ -33,12 +39,6 @@ interface Cell {
   newest?: Entry
 }
 
-/**
- * The cluster state of one channel: for each key the reduced entries of all active publishers. It stores no entries, only who publishes
- * them. The result depends on the entries and not on the order of their arrival, so all nodes compute the same one.
- *
- * A lasting key is different: it keeps its newest entry also when the publisher has ended. The value null means that it was unset.
- */
 export class ClusterState {
   readonly #cells = new Map<string, Cell>()
   /** Those of lasting keys that have ever been set. */
@@ -75,7 +75,7 @@ export class ClusterState {
   }
 
   /** The newest entries of lasting keys that no active publisher has. */
-  *orphans(): Generator<readonly [key: string, entry: Entry]> {
+  *retained(): Generator<readonly [key: string, entry: Entry]> {
     for (const [key, { publishers, newest }] of this.#lasting) {
       if (newest !== undefined && !publishers.some((publisher) => this.hasNewest(publisher, key))) yield [key, newest]
     }

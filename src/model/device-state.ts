@@ -1,3 +1,4 @@
+/** Device states, and Asterisk's rules that combine them. */
 import { invalid } from './error.ts'
 
 /**

@@ -1,3 +1,4 @@
+/** Entity IDs, which name servers. */
 import { createHash } from 'node:crypto'
 import { invalid } from './error.ts'
 

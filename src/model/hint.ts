@@ -1,3 +1,4 @@
+/** Hints: the state of an extension follows from those of its devices. */
 import { combineDeviceStates, type DeviceState } from './device-state.ts'
 
 /** An extension and the devices whose cluster state it shows. */

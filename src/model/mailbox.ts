@@ -1,3 +1,4 @@
+/** The names of mailboxes, and their counts of messages. */
 import { invalid } from './error.ts'
 import { nameFault } from './name.ts'
 

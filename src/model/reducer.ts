@@ -1,3 +1,4 @@
+/** Reducers combine the entries of all live nodes for one key. These are the built-in ones. */
 import { combineDeviceStates, type DeviceState } from './device-state.ts'
 import type { EntityId } from './entity-id.ts'
 import type { MailboxCounts } from './mailbox.ts'

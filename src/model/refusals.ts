@@ -1,3 +1,7 @@
+/**
+ * Applies the check and the reducer of a channel to what other nodes publish, and lists what these refuse. Both can throw for a value that
+ * their author did not expect. Then this one value is left out, and everything else goes on.
+ */
 import { reducerOf, type AnyChannel } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
 import type { Entries, Entry } from './reducer.ts'
@@ -10,10 +14,6 @@ export interface Refusal {
   readonly reason: string
 }
 
-/**
- * Applies the check and the reducer of a channel to what other nodes publish, and lists what these refuse. Both can throw for a value that
- * their author did not expect. Then this one value is left out, and everything else goes on.
- */
 export class Refusals {
   readonly #byCheck = new Map<string, Refusal>()
   readonly #byReducer = new Map<string, readonly Refusal[]>()

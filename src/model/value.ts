@@ -1,3 +1,4 @@
+/** Checks and copies the values that programs publish. */
 import type { AnyChannel } from './channel.ts'
 import { invalid, LampfieldError } from './error.ts'
 

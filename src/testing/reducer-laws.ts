@@ -1,3 +1,4 @@
+/** A test of a user's reducer. */
 import assert from 'node:assert/strict'
 import type { Entries, Entry, Reducer } from '../model/reducer.ts'
 import { seededRandom } from './virtual-clock.ts'

@@ -1,3 +1,4 @@
+/** Virtual time and seeded random numbers, with which a run repeats exactly. */
 import type { Cancel, Clock } from '../cluster/environment.ts'
 
 interface Task {

@@ -1,8 +1,9 @@
+/** Whole clusters in one process: real nodes on virtual servers. */
 import { createHash } from 'node:crypto'
-import type { Identity } from '../cluster/identity.ts'
+import type { Identity } from '../cluster/network/identity.ts'
 import { createNode, type Node, type StartOptions } from '../cluster/node.ts'
 import type { NodeOptions } from '../cluster/options.ts'
-import type { Storage } from '../cluster/storage.ts'
+import type { Storage } from '../cluster/storage/storage.ts'
 import { seededRandom, VirtualClock } from './virtual-clock.ts'
 import { VirtualLan, VirtualNetwork } from './virtual-lan.ts'
 

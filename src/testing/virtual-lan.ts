@@ -1,6 +1,7 @@
+/** The virtual network, with cuts, packet loss and suspended hosts. */
 import type { Cancel, Clock } from '../cluster/environment.ts'
-import type { Identity } from '../cluster/identity.ts'
-import type { Network, NetworkHandlers } from '../cluster/network.ts'
+import type { Identity } from '../cluster/network/identity.ts'
+import type { Network, NetworkHandlers } from '../cluster/network/network.ts'
 import type { VirtualClock } from './virtual-clock.ts'
 
 /** After at most this time, each end of a cut connection notices the cut. */
@@ -114,6 +115,7 @@ export class VirtualLan {
   }
 }
 
+const ignore = (): void => {}
 const pathOf = (a: string, b: string): string => (a < b ? `${a}-${b}` : `${b}-${a}`)
 
 /** One computer: it runs at most one node. */
@@ -237,25 +239,14 @@ export class VirtualNetwork implements Network {
   greet(peer: string): void {
     const to = this.connections.get(peer)?.to
     if (to === undefined) return
-    // Each greeting is one byte.
-    const arrive = (at: VirtualNetwork, from: VirtualNetwork, isAnswer: boolean): void => {
+    // Each ping is one byte.
+    const arrive = (at: VirtualNetwork, from: VirtualNetwork, isAck: boolean): void => {
       if (!at.isConnected(from)) return
       at.#bytesIn += 1
-      at.handlers!.onGreeting?.(from.peer, isAnswer)
-      if (!isAnswer)
-        this.lan.deliver(
-          at,
-          from,
-          () => arrive(from, at, true),
-          () => {},
-        )
+      at.handlers!.onGreeting?.(from.peer, isAck)
+      if (!isAck) this.lan.deliver(at, from, () => arrive(from, at, true), ignore)
     }
-    this.lan.deliver(
-      this,
-      to,
-      () => arrive(to, this, false),
-      () => {},
-    )
+    this.lan.deliver(this, to, () => arrive(to, this, false), ignore)
   }
 
   isConnected(to: VirtualNetwork): boolean {

@@ -33,7 +33,7 @@ const faults: readonly Fault[] = [
   {
     name: 'a feed counts before it is complete',
     invariant: 4,
-    find: '&& (feed.isActive || isComplete(member))',
+    find: '&& (member.feed.isActive || isComplete(member))',
     replace: '',
   },
   {
@@ -81,8 +81,8 @@ const faults: readonly Fault[] = [
   {
     name: 'missing updates are not fetched',
     invariant: 8,
-    find: 'if (!isAnswer) this.fetch(neighbour)',
-    replace: 'if (isAnswer) this.fetch(neighbour)',
+    find: 'if (!isSync) this.options.onMissing(neighbour)',
+    replace: 'if (isSync) this.options.onMissing(neighbour)',
   },
   {
     name: 'updates are applied without a look at their hash',
@@ -129,13 +129,13 @@ const faults: readonly Fault[] = [
   {
     name: 'the newest value of another server is not on disk',
     invariant: 2,
-    find: 'if (!state.hasNewest(replicator.own, key)) store.keepNewest',
+    find: 'if (!state.hasNewest(own, key)) store.keepNewest',
     replace: 'if (false) store.keepNewest',
   },
   {
     name: 'a machine that was set back to a snapshot does not notice it',
     invariant: 3,
-    find: 'this.#noticeRollback(standing)',
+    find: 'this.#noticeRollback(response)',
     replace: '',
   },
   {
@@ -147,8 +147,8 @@ const faults: readonly Fault[] = [
   {
     name: 'a server can add names beyond the limit of entries',
     invariant: 10,
-    find: '!replicator.hasRoomFor(channel.name, key)',
-    replace: 'false',
+    find: '!fullMembers(live, entriesMax).includes(self)',
+    replace: 'true',
   },
   {
     name: 'a server is ignored when another one has filled the limit of entries',

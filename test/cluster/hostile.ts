@@ -1,6 +1,6 @@
 /** What a hostile member of the cluster can try. It has the cluster key, and the keys of the others it has not. */
-import { Message, Question, Standing } from '../../src/cluster/messages.ts'
-import { emptyHash, chain, Segment } from '../../src/cluster/segment.ts'
+import { Message, SyncRequest, SyncResponse } from '../../src/cluster/feed/messages.ts'
+import { emptyHash, chain, Segment } from '../../src/cluster/feed/segment.ts'
 import type { VirtualServer } from '../../src/testing/virtual-cluster.ts'
 
 const silence: Message = {
@@ -23,11 +23,11 @@ const silence: Message = {
 /** Publishes a change of a device in the name of another server, after all that this one really published. */
 export async function forge(attacker: VirtualServer, victim: VirtualServer, device: string): Promise<void> {
   const { network } = attacker
-  const question = Question.encode({ heartbeat: silence, versions: [], lasting: [] })
+  const request = SyncRequest.encode({ heartbeat: silence, versions: [], lasting: [] })
   const segment = new Segment(0)
   let head = silence
   let isFirst = true
-  for await (const part of network.request(victim.network.peer, question)) {
+  for await (const part of network.request(victim.network.peer, request)) {
     const message = isFirst ? silence : Message.decode(part)
     isFirst = false
     // A feed with a compaction behind it would need more work.
@@ -47,10 +47,10 @@ export function garble({ network }: VirtualServer): void {
   const { onRequest } = handlers!
   network.handlers = {
     ...handlers!,
-    *onRequest(asker, question) {
-      const [standing, ...parts] = onRequest(asker, question)
-      yield standing!
-      const { lastingParts = 0 } = Standing.decode(standing!)
+    *onRequest(asker, request) {
+      const [response, ...parts] = onRequest(asker, request)
+      yield response!
+      const { lastingParts = 0 } = SyncResponse.decode(response!)
       for (const [index, part] of parts.entries()) {
         const message = index < lastingParts ? undefined : Message.decode(part)
         yield message === undefined || message.peer === peer ? part : Message.encode({ ...message, updates: message.updates.map(change) })

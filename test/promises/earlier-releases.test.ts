@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
 import { createNode } from 'lampfield'
 import { expect, test } from 'vitest'
-import { Message, Question, Standing } from '../../src/cluster/messages.ts'
+import { Message, SyncRequest, SyncResponse } from '../../src/cluster/feed/messages.ts'
 import { version } from '../../src/cluster/version.ts'
 import { cli } from '../cli/cli.ts'
 import { makeDirectory } from '../machine.ts'
@@ -146,10 +146,10 @@ test('fields that a later release adds to a message are ignored', () => {
   }
   const withMore = (data: Uint8Array): Uint8Array => Uint8Array.from([...data, 1, 2, 3])
   expect(Message.decode(withMore(Message.encode(message)))).toEqual(message)
-  const question = { heartbeat: message, versions: [{ peer: 'p', length: 1 }], lasting: [{ channel: 'mwi', digest: 2 }] }
-  expect(Question.decode(withMore(Question.encode(question)))).toEqual(question)
-  const standing = { feeds: [{ peer: 'p', length: 1, counts: 1 }], heartbeat: 2, wallMs: 3, lastingParts: 4 }
-  expect(Standing.decode(withMore(Standing.encode(standing)))).toEqual(standing)
+  const request = { heartbeat: message, versions: [{ peer: 'p', length: 1 }], lasting: [{ channel: 'mwi', digest: 2 }] }
+  expect(SyncRequest.decode(withMore(SyncRequest.encode(request)))).toEqual(request)
+  const response = { feeds: [{ peer: 'p', length: 1, counts: 1 }], heartbeat: 2, wallMs: 3, lastingParts: 4 }
+  expect(SyncResponse.decode(withMore(SyncResponse.encode(response)))).toEqual(response)
 })
 
 test('the library knows its version', () => {

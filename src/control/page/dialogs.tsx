@@ -1,3 +1,4 @@
+/** The dialogs of the page, such as the explanation of a lamp. */
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Check, Explanation, History, Member } from '../schemas.ts'

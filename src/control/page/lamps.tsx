@@ -1,3 +1,4 @@
+/** The field of lamps on the page. */
 import type { CSSProperties, JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Known, Live } from './live.ts'

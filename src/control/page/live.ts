@@ -1,3 +1,4 @@
+/** Keeps the page's copy of the cluster state current. */
 import type { EndEvent, Explanation, Hint, Member, NodeInfo, ResetEvent, SnapshotEvent, StreamedEvent } from '../schemas.ts'
 
 /** The cluster state of a key, and the server with the newest report. */

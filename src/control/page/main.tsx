@@ -1,3 +1,4 @@
+/** The page: its head, its banners, and the layout of its parts. */
 /*! This page contains Preact (MIT License, Copyright (c) 2015-present Jason Miller). */
 import { render, type JSX } from 'preact'
 import { useRef, useState } from 'preact/hooks'

@@ -1,3 +1,4 @@
+/** The search field of the page. */
 import { matcher } from '../../model/name.ts'
 import { words } from './words.ts'
 

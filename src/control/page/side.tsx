@@ -1,3 +1,4 @@
+/** The side of the page: servers, mailboxes and recent events. */
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { hintState } from '../../model/hint.ts'

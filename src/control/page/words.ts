@@ -1,3 +1,4 @@
+/** The words and times that the page shows. */
 import type { DeviceState } from '../../model/device-state.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
 

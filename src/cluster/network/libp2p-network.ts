@@ -18,10 +18,10 @@ import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import * as lp from 'it-length-prefixed'
 import { pipe } from 'it-pipe'
 import { createLibp2p } from 'libp2p'
-import { LampfieldError } from '../model/error.ts'
+import { LampfieldError } from '../../model/error.ts'
 import { hostOf, isLoopback, listenChoices } from './address.ts'
-import { Announcements } from './announcements.ts'
-import type { Log } from './environment.ts'
+import { Discovery } from './discovery.ts'
+import type { Log } from '../environment.ts'
 import { joinedWrites, rareWindowUpdates } from './fewer-writes.ts'
 import type { Identity } from './identity.ts'
 import type { Network, NetworkHandlers } from './network.ts'
@@ -54,7 +54,7 @@ type Libp2pNode = Libp2p<{ identify: Identify; pubsub: GossipSub }>
 type Components = Parameters<ReturnType<typeof mdns>>[0]
 
 const publishMaxBytes = 1_000_000
-/** A part of an answer. */
+/** A part of a response. */
 const partMaxBytes = 4 * 1024 * 1024
 const answerMs = 10_000
 /** Until an address responds. */
@@ -68,27 +68,27 @@ const forgetMs = 10_000
 export class Libp2pNetwork implements Network {
   #node: Libp2pNode | undefined
   #addressManager: Components['addressManager'] | undefined
-  #discovery: PeerDiscovery | undefined
-  #announcements: Announcements | undefined
+  #mdns: PeerDiscovery | undefined
+  #discovery: Discovery | undefined
   #handlers: NetworkHandlers | undefined
   /** The host of each peer that receives our messages. */
   readonly #hosts = new Map<string, string>()
   readonly #closed = new WeakSet<Connection>()
-  /** To each peer that this node greets. A new stream takes as long as twenty greetings. */
-  readonly #greetings = new Map<string, Promise<Stream | undefined>>()
+  /** To each peer that this node pings. A new stream takes as long as twenty pings. */
+  readonly #pings = new Map<string, Promise<Stream | undefined>>()
   readonly #stats = { messages_in: 0, messages_out: 0, bytes_in: 0, bytes_out: 0, questions: 0 }
-  /** Nodes with another cluster name share neither messages nor questions nor discovery. */
+  /** Nodes with another cluster name share neither messages nor syncs nor discovery. */
   readonly #topic: string
-  readonly #questionProtocol: string
-  /** Nodes of release 0.2 refuse it, which shows that they live. */
-  readonly #greetingProtocol: string
+  readonly #syncProtocol: string
+  /** Release 0.2 lacks this protocol. Its refusal counts as an ack. */
+  readonly #pingProtocol: string
   readonly #serviceTag: string
 
   constructor(readonly options: Libp2pOptions) {
     const { cluster } = options
     this.#topic = `lampfield/${cluster}/2`
-    this.#questionProtocol = `/lampfield/${encodeURIComponent(cluster)}/question/2`
-    this.#greetingProtocol = `/lampfield/${encodeURIComponent(cluster)}/greeting/1`
+    this.#syncProtocol = `/lampfield/${encodeURIComponent(cluster)}/question/2`
+    this.#pingProtocol = `/lampfield/${encodeURIComponent(cluster)}/greeting/1`
     this.#serviceTag = `_lampfield-${hash('sha1', cluster).slice(0, 8)}._udp.local`
   }
 
@@ -109,13 +109,13 @@ export class Libp2pNetwork implements Network {
     }
     this.#running.services.pubsub.subscribe(this.#topic)
     if (mdns === false) return
-    await start(this.#discovery)
-    this.#announcements = new Announcements({
+    await start(this.#mdns)
+    this.#discovery = new Discovery({
       serviceTag: this.#serviceTag,
       cluster,
       peer: identity.peerId,
       addresses: () => this.addresses(),
-      isCardChosen: this.#discovery === undefined,
+      isCardChosen: this.#mdns === undefined,
       onPeer: (peer, addresses) => handlers.onDiscover(peer, addresses),
       onStranger: (host, other) => handlers.onObstacle?.({ kind: 'cluster-name', host, cluster: other }),
       onPortTaken: () => {
@@ -123,7 +123,7 @@ export class Libp2pNetwork implements Network {
         handlers.onObstacle?.({ kind: 'port-taken', host: '' })
       },
     })
-    await this.#announcements.start()
+    await this.#discovery.start()
   }
 
   async #start(identity: Identity, handlers: NetworkHandlers, listen: readonly string[]): Promise<void> {
@@ -184,17 +184,17 @@ export class Libp2pNetwork implements Network {
           this.#addressManager = components.addressManager
           // It cannot be limited to one network card.
           if (this.options.mdns !== false && listen.some((address) => address.startsWith('/ip4/0.0.0.0/')))
-            this.#discovery = mdns({ serviceTag: this.#serviceTag })(components)
+            this.#mdns = mdns({ serviceTag: this.#serviceTag })(components)
           return {}
         },
       },
     })
     this.#node = node
     this.#listen(node, handlers)
-    await node.handle(this.#questionProtocol, (stream, { remotePeer }) => this.#answer(stream, remotePeer.toString()), {
+    await node.handle(this.#syncProtocol, (stream, { remotePeer }) => this.#respond(stream, remotePeer.toString()), {
       maxInboundStreams: 256,
     })
-    await node.handle(this.#greetingProtocol, (stream, { remotePeer }) => {
+    await node.handle(this.#pingProtocol, (stream, { remotePeer }) => {
       stream.addEventListener('message', ({ data }) => {
         handlers.onGreeting?.(remotePeer.toString(), false)
         try {
@@ -208,8 +208,8 @@ export class Libp2pNetwork implements Network {
   }
 
   async stop(): Promise<void> {
-    this.#announcements?.stop()
-    await stop(this.#discovery)
+    this.#discovery?.stop()
+    await stop(this.#mdns)
     await this.#node?.stop()
     this.#node = undefined
   }
@@ -228,18 +228,18 @@ export class Libp2pNetwork implements Network {
     this.#running.services.pubsub.publish(this.#topic, data).catch(() => {}) // It fails while the node stops.
   }
 
-  async *request(peer: string, question: Uint8Array): AsyncGenerator<Uint8Array> {
+  async *request(peer: string, request: Uint8Array): AsyncGenerator<Uint8Array> {
     const [connection] = this.#running.getConnections(peerIdFromString(peer))
     if (connection === undefined) throw new LampfieldError('peer-unreachable', 'there is no direct connection')
     this.#stats.questions += 1
-    const stream = await connection.newStream(this.#questionProtocol, { signal: AbortSignal.timeout(answerMs), maxOutboundStreams: 256 })
+    const stream = await connection.newStream(this.#syncProtocol, { signal: AbortSignal.timeout(answerMs), maxOutboundStreams: 256 })
     // On a slow link a long answer takes its time. Only silence ends it.
     const silence = setTimeout(
       () => stream.abort(new LampfieldError('peer-unreachable', `no answer within ${answerMs / 1000} s`)),
       answerMs,
     )
     try {
-      await pipe([question], encode, sendTo(stream))
+      await pipe([request], encode, sendTo(stream))
       for await (const part of decode(stream)) {
         silence.refresh()
         this.#stats.bytes_in += part.byteLength
@@ -272,22 +272,22 @@ export class Libp2pNetwork implements Network {
   }
 
   greet(peer: string): void {
-    const stream = this.#greetings.get(peer) ?? this.#openGreetings(peer)
-    this.#greetings.set(peer, stream)
+    const stream = this.#pings.get(peer) ?? this.#openPings(peer)
+    this.#pings.set(peer, stream)
     // The data say nothing. What counts is that they come back.
     stream.then((open) => open?.send(new Uint8Array(1))).catch(() => {}) // It fails while the connection ends.
   }
 
-  async #openGreetings(peer: string): Promise<Stream | undefined> {
-    const greeted = (): void => this.#handlers?.onGreeting?.(peer, true)
-    const forget = (): void => void this.#greetings.delete(peer)
+  async #openPings(peer: string): Promise<Stream | undefined> {
+    const acked = (): void => this.#handlers?.onGreeting?.(peer, true)
+    const forget = (): void => void this.#pings.delete(peer)
     try {
-      const stream = await this.#node?.getConnections(peerIdFromString(peer))[0]?.newStream(this.#greetingProtocol)
-      stream?.addEventListener('message', greeted)
+      const stream = await this.#node?.getConnections(peerIdFromString(peer))[0]?.newStream(this.#pingProtocol)
+      stream?.addEventListener('message', acked)
       stream?.addEventListener('close', forget)
       if (stream !== undefined) return stream
     } catch (error) {
-      if ((error as Error).name === 'UnsupportedProtocolError') greeted()
+      if ((error as Error).name === 'UnsupportedProtocolError') acked()
     }
     forget()
     return undefined
@@ -348,7 +348,7 @@ export class Libp2pNetwork implements Network {
     node.addEventListener('peer:identify', ({ detail: { protocols, connection } }) => {
       const [, cluster] =
         protocols.map((protocol) => /^\/lampfield\/([^/]+)\/question\//.exec(protocol)).find((found) => found !== null) ?? []
-      if (cluster === undefined || protocols.includes(this.#questionProtocol)) return
+      if (cluster === undefined || protocols.includes(this.#syncProtocol)) return
       const host = hostOf(connection.remoteAddr.toString())
       handlers.onObstacle?.({ kind: 'cluster-name', host, cluster: decodeURIComponent(cluster) })
     })
@@ -367,7 +367,7 @@ export class Libp2pNetwork implements Network {
       this.#hosts.set(peer, connection.remoteAddr.toString().replace(/\/tcp\/.*/, ''))
       handlers.onConnect(peer)
     })
-    this.#discovery?.addEventListener('peer', ({ detail }) => handlers.onDiscover(detail.id.toString(), reachable(detail.multiaddrs)))
+    this.#mdns?.addEventListener('peer', ({ detail }) => handlers.onDiscover(detail.id.toString(), reachable(detail.multiaddrs)))
     // The validator alone learns which neighbour delivered a message, and decides whether gossipsub forwards it.
     pubsub.topicValidators.set(this.#topic, (neighbour: PeerId, { data }: Message) => {
       this.#stats.messages_in += 1
@@ -376,10 +376,10 @@ export class Libp2pNetwork implements Network {
     })
   }
 
-  async #answer(stream: Stream, peer: string): Promise<void> {
+  async #respond(stream: Stream, peer: string): Promise<void> {
     try {
-      for await (const question of decode(stream)) {
-        await pipe(this.#handlers!.onRequest(peer, question.subarray()), encode, sendTo(stream))
+      for await (const request of decode(stream)) {
+        await pipe(this.#handlers!.onRequest(peer, request.subarray()), encode, sendTo(stream))
         return
       }
     } catch (error) {

@@ -1,8 +1,9 @@
+/** Reads the addresses that people write into multiaddresses, and chooses where a node listens. */
 import { createHash } from 'node:crypto'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
-import { invalid } from '../model/error.ts'
+import { invalid } from '../../model/error.ts'
 
 /** The port of a node whose user chose none. */
 const defaultPort = 4001

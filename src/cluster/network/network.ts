@@ -1,3 +1,4 @@
+/** The port through which the engine reaches other nodes. libp2p and the virtual network implement it. */
 import type { Identity } from './identity.ts'
 
 /** Why this node and another one do not connect. */
@@ -19,8 +20,8 @@ export interface NetworkHandlers {
   onDisconnect(peer: string, host: string): void
   /** Discovery found a peer on the local network. */
   onDiscover(peer: string, addresses: string[]): void
-  /** A connected peer gave a sign of life: it greeted this node, or answered a greeting. */
-  onGreeting?(peer: string, isAnswer: boolean): void
+  /** A connected peer gave a sign of life: a ping, or the ack of one. */
+  onGreeting?(peer: string, isAck: boolean): void
   onObstacle?(obstacle: Obstacle): void
 }
 
@@ -38,7 +39,7 @@ export interface Network {
   /** Tries each address once, and returns the peer that is connected then. Without `peer`, any peer may answer there. */
   dial(addresses: readonly string[], peer?: string): Promise<string | undefined>
   disconnect(peer: string): void
-  /** Greets a connected peer, which answers at once. Without it, the silence of a peer is noticed later in a large cluster. */
+  /** Pings a connected peer, which acks at once. Without it, the silence of a peer is noticed later in a large cluster. */
   greet?(peer: string): void
   /** Whether the host refuses connections at this address, because the process has ended. */
   isRefused(address: string): Promise<boolean>

@@ -9,7 +9,7 @@ import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
 import { hostOf } from './address.ts'
-import { every, systemClock, type Cancel } from './environment.ts'
+import { every, systemClock, type Cancel } from '../environment.ts'
 
 const port = 5353
 const groups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const
@@ -31,7 +31,7 @@ interface Card {
   readonly addresses: readonly string[]
 }
 
-export interface AnnouncementOptions {
+export interface DiscoveryOptions {
   /** Names the cluster in DNS records. */
   readonly serviceTag: string
   readonly cluster: string
@@ -47,13 +47,13 @@ export interface AnnouncementOptions {
   readonly onPortTaken: () => void
 }
 
-export class Announcements {
+export class Discovery {
   readonly #sockets = new Map<Family, Socket>()
   #cancel: Cancel = () => {}
   #tickCount = 0
   #cards: readonly Card[] = []
 
-  constructor(readonly options: AnnouncementOptions) {}
+  constructor(readonly options: DiscoveryOptions) {}
 
   async start(): Promise<void> {
     await Promise.all((['udp4', 'udp6'] as const).map((family) => this.#open(family)))
@@ -156,11 +156,8 @@ export class Announcements {
     const cluster = texts.find((text) => text.startsWith('cluster='))?.slice(8)
     // An announcement comes over IPv4 and over IPv6, with the same addresses. An answer of `@libp2p/mdns` has no cluster, and begins with loopback.
     if (tag !== serviceTag) return onStranger(cluster === undefined || first === undefined ? host : hostOf(first.address), cluster)
-    if (first !== undefined && first.by !== peer)
-      onPeer(
-        first.by,
-        found.map(({ address }) => address),
-      )
+    const addresses = found.map(({ address }) => address)
+    if (first !== undefined && first.by !== peer) onPeer(first.by, addresses)
   }
 }
 

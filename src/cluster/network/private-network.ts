@@ -1,9 +1,10 @@
+/** The cluster key: without it, a host cannot exchange a byte with this node. */
 import { createHash } from 'node:crypto'
 import type { ConnectionProtector, MessageStream, MultiaddrConnection } from '@libp2p/interface'
 import { preSharedKey } from '@libp2p/pnet'
 import { byteStream } from '@libp2p/utils'
 import { hostOf } from './address.ts'
-import type { Log } from './environment.ts'
+import type { Log } from '../environment.ts'
 import { joinedWrites } from './fewer-writes.ts'
 
 /** The name of a key, which goes first over a connection. It is a hash and tells nothing about the key. */

@@ -1,7 +1,8 @@
+/** Reads the store of release 0.1. */
 import { existsSync } from 'node:fs'
 import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { deviceStates } from '../model/device-state.ts'
+import { deviceStates } from '../../model/device-state.ts'
 import { openLevel } from './level.ts'
 
 /** Version 0.1 counted its writes in this file, which no other version has. */

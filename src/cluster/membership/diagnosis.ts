@@ -1,8 +1,9 @@
-import { elsewhereFirst, hostOf, isLoopback } from './address.ts'
-import type { Clock } from './environment.ts'
+/** The diagnosis of connectivity: it explains why a node has no connection with others. */
+import { elsewhereFirst, hostOf, isLoopback } from '../network/address.ts'
+import type { Clock } from '../environment.ts'
 import type { Dialler } from './dialler.ts'
 import type { Memberlist } from './memberlist.ts'
-import type { Obstacle } from './network.ts'
+import type { Network, Obstacle } from '../network/network.ts'
 
 /** So long a node is alone before it gives reasons. Two servers that start together need a second to meet. */
 const aloneMs = 6000
@@ -16,8 +17,7 @@ export interface Reason {
   readonly sentence: string
 }
 
-/** Explains why a node has no connection with others. */
-export class Isolation {
+export class Diagnosis {
   /** By host and kind. */
   readonly #obstacles = new Map<string, { readonly obstacle: Obstacle; readonly at: number }>()
   #metAt: number
@@ -25,6 +25,7 @@ export class Isolation {
   constructor(
     readonly memberlist: Memberlist,
     readonly dialler: Dialler,
+    readonly network: Pick<Network, 'addresses'>,
     readonly clock: Clock,
     /** Whether this node looks for others on the local network. */
     readonly isSearching: boolean,
@@ -46,8 +47,8 @@ export class Isolation {
     if (now < this.#metAt + aloneMs) return []
     for (const [id, { at, obstacle }] of this.#obstacles)
       if (at < Math.max(this.#metAt, now - forgetMs) && obstacle.kind !== 'port-taken') this.#obstacles.delete(id)
-    const { unansweredPeers, unreachable, network } = this.dialler
-    const others = this.memberlist.all().filter(({ peer }) => peer !== this.memberlist.own.peer)
+    const { unansweredPeers, unreachable } = this.dialler
+    const others = this.memberlist.all().filter((member) => member !== this.memberlist.self)
     // Servers of other clusters explain nothing when those of this one have ended. One of them can have been set up again, with another key.
     const known = others.flatMap(({ description }) => description?.addresses ?? []).map(hostOf)
     const obstacles = [...this.#obstacles.values()]
@@ -56,18 +57,15 @@ export class Isolation {
     const isExplained = (address: string): boolean => obstacles.some(({ host }) => host === hostOf(address))
     // A server that said goodbye needs no explanation.
     const peers = others.some(({ status }) => status === 'left') ? [] : unansweredPeers
-    const own = network.addresses()
+    const own = this.network.addresses()
     const sentences = new Set([
       ...obstacles.map(sentenceOf),
       ...unreachable.filter((addresses) => !addresses.some(isExplained)).map((addresses) => blocked(addresses, own)),
       ...peers.filter((address) => !isExplained(address) && !unreachable.flat().includes(address)).map(unanswered),
     ])
     const isOffline = this.isSearching && own.every(isLoopback)
-    if (sentences.size > 0)
-      return [...(isOffline ? [offline] : []), ...sentences].map((text) => ({
-        kind: 'alone',
-        sentence: `This server stands alone. ${text}`,
-      }))
+    const alone = (text: string): Reason => ({ kind: 'alone', sentence: `This server stands alone. ${text}` })
+    if (sentences.size > 0) return [...(isOffline ? [offline] : []), ...sentences].map(alone)
     // Others have ended, or this node is still trying to connect with them.
     if (!this.isSearching || others.length > 0) return []
     return [{ kind: 'unheard', sentence: isOffline ? offline : unheard }]

@@ -1,10 +1,11 @@
+/** The port through which a node keeps values over a restart, and its implementation on LevelDB. */
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ClassicLevel } from 'classic-level'
-import { LampfieldError } from '../model/error.ts'
+import { LampfieldError } from '../../model/error.ts'
 import { openLevel } from './level.ts'
 import { isStoreOf01, readStoreOf01, writesOf01 } from './storage-0.1.ts'
-import { version } from './version.ts'
+import { version } from '../version.ts'
 
 /** What a node keeps over a restart: JSON values by name. */
 export interface Storage {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createNode, type Node } from 'lampfield'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { has } from '../machine.ts'
+import { has } from '../../machine.ts'
 
 let directory: string
 let nodes: Node[]

@@ -1,20 +1,16 @@
-import { unsetMax, type ClusterState } from '../model/cluster-state.ts'
-import type { Entry } from '../model/reducer.ts'
-import type { Clock } from './environment.ts'
-import type { Feed } from './feed.ts'
-import { LastingValues } from './messages.ts'
-import type { NodeStore } from './node-store.ts'
-
-// A value of a lasting key outlives its server, because every node remembers the newest entry of each such key, in its cluster state and on
-// disk. Nodes that ask each other compare what they remember, and exchange it where it differs. So new nodes learn it too.
+/**
+ * A value of a lasting key outlives its server, because every node retains the newest entry of each such key, in its cluster state and on disk.
+ * Anti-entropy compares what two nodes retain, and exchanges it where it differs.
+ */
+import { unsetMax, type ClusterState } from '../../model/cluster-state.ts'
+import type { Entry } from '../../model/reducer.ts'
+import type { Clock } from '../environment.ts'
+import type { Feed } from '../feed/feed.ts'
+import { LastingValues } from '../feed/messages.ts'
+import type { NodeStore } from '../storage/node-store.ts'
+import type { Replicator } from './replicator.ts'
 
 type States = ReadonlyMap<string, ClusterState>
-
-interface Publisher {
-  readonly states: States
-  readonly own: Feed
-  set(channel: string, key: string, entry: undefined): void
-}
 
 /** With the largest values a part has 1.2 MB. */
 const valuesPerPart = 100
@@ -32,9 +28,9 @@ export const differingStates = (states: States, remembered: readonly { channel: 
   })
 
 /** What another node may lack of these channels. It gets everything else with the feeds. */
-export function encodeOrphans(states: readonly ClusterState[]): Uint8Array[] {
+export function encodeRetained(states: readonly ClusterState[]): Uint8Array[] {
   const values = states.flatMap((state) =>
-    Array.from(state.orphans(), ([key, entry]) => ({ channel: state.channel.name, key, entry: JSON.stringify(entry) })),
+    Array.from(state.retained(), ([key, entry]) => ({ channel: state.channel.name, key, entry: JSON.stringify(entry) })),
   )
   return Array.from({ length: Math.ceil(values.length / valuesPerPart) }, (_, part) =>
     LastingValues.encode(values.slice(part * valuesPerPart, (part + 1) * valuesPerPart)),
@@ -42,7 +38,7 @@ export function encodeOrphans(states: readonly ClusterState[]): Uint8Array[] {
 }
 
 /** Remembers what another node told, which can be anything. Returns what was news. */
-export function learnOrphans(states: States, part: Uint8Array, wallMs: number): { readonly channel: string; readonly key: string }[] {
+export function learnRetained(states: States, part: Uint8Array, wallMs: number): { readonly channel: string; readonly key: string }[] {
   return LastingValues.decode(part).filter(({ channel, key, entry: json }) => {
     const { entity, value, time } = JSON.parse(json) as Entry
     const state = states.get(channel)
@@ -54,8 +50,8 @@ export function learnOrphans(states: States, part: Uint8Array, wallMs: number): 
 }
 
 /** Withdraws what this node published of keys that were unset elsewhere, and forgets these keys after a while. Call it now and then. */
-export function tidyUnset(publisher: Publisher, store: NodeStore, clock: Clock): void {
-  for (const state of publisher.states.values()) {
+export function tidyUnset(states: States, publisher: Pick<Replicator, 'own' | 'set'>, store: NodeStore, clock: Clock): void {
+  for (const state of states.values()) {
     const { channel, unset } = state
     for (const key of unset) {
       const { time, entity } = state.newest(key)!
@@ -69,4 +65,10 @@ export function tidyUnset(publisher: Publisher, store: NodeStore, clock: Clock):
       store.keepNewest(channel, key, undefined)
     }
   }
+}
+
+/** The keys whose newest value one of these entities set, and that no live feed has. */
+export function* keysOnlyOf(entities: readonly string[], state: ClusterState, live: readonly Feed[]): Generator<string> {
+  const isReported = (key: string): boolean => live.some((feed) => (feed.get(state.channel.name, key)?.[0] ?? null) !== null)
+  for (const key of state.keys()) if (entities.includes(state.newest(key)?.entity ?? '') && !isReported(key)) yield key
 }

@@ -1,7 +1,6 @@
-import * as decoding from 'lib0/decoding'
-import * as encoding from 'lib0/encoding'
-
 /**
+ * The wire format: gossip messages, sync requests and their responses.
+ *
  * Servers are upgraded one by one, so nodes of different versions exchange these messages for days. Every change follows these rules:
  *
  * - A new field stands after all others of a message. A node that does not know it ignores the rest of the data. A node that does not get it
@@ -10,6 +9,8 @@ import * as encoding from 'lib0/encoding'
  *   the signature. What a node tells of itself is an optional property of its description, where old nodes ignore it.
  * - What an old node cannot ignore is offered under a protocol name of its own, and the old way stays beside it.
  */
+import * as decoding from 'lib0/decoding'
+import * as encoding from 'lib0/encoding'
 
 /** Writes and reads a value. One declaration serves both directions, so that they cannot differ. */
 interface Field<T> {
@@ -52,9 +53,8 @@ function struct<F extends Record<string, Field<any>>>(fields: F): Field<{ [Name 
   }
 }
 
-const suspicion = struct({ peer: text, heartbeat: uint })
 /** The author has not heard from this peer since that heartbeat. A newer heartbeat refutes the suspicion. */
-export type Suspicion = ValueOf<typeof suspicion>
+const suspicion = struct({ peer: text, heartbeat: uint })
 
 const headFields = {
   /** The author. Its key signs the head. */
@@ -92,15 +92,15 @@ export type Message = ValueOf<typeof message>
 /** An element of a version vector: how much of a feed a node has. */
 const version = struct({ peer: text, length: uint })
 
-/** Asks for everything that is newer than the version vector. The answer is a standing, then lasting values, and then messages. */
-const question = struct({
+/** Asks for everything that is newer than the version vector. The parts of the response are a `SyncResponse`, then lasting values, and then messages. */
+const syncRequest = struct({
   heartbeat: message,
   versions: list(version),
   /** What the asking node knows of the lasting keys of each channel. */
   lasting: later(list(struct({ channel: text, digest: uint }))),
 })
 
-const standing = struct({
+const syncResponse = struct({
   /** What the answering node has of each feed, and whether (1) or not (0) it counts there. */
   feeds: list(struct({ peer: text, length: uint, counts: uint })),
   /** The newest heartbeat of the asking node that it knows. */
@@ -110,7 +110,7 @@ const standing = struct({
   /** How many parts with lasting values follow, before the messages. */
   lastingParts: later(uint),
 })
-export type Standing = ValueOf<typeof standing>
+export type SyncResponse = ValueOf<typeof syncResponse>
 
 /** The newest entries of lasting keys, whose servers can have ended. `entry` is JSON. */
 const lastingValues = list(struct({ channel: text, key: text, entry: text }))
@@ -127,6 +127,6 @@ const codec = <T>(field: Field<T>): Codec<T> => ({
 
 export const Head: Codec<Head> = codec(head)
 export const Message: Codec<Message> = codec(message)
-export const Question: Codec<ValueOf<typeof question>> = codec(question)
-export const Standing: Codec<Standing> = codec(standing)
+export const SyncRequest: Codec<ValueOf<typeof syncRequest>> = codec(syncRequest)
+export const SyncResponse: Codec<SyncResponse> = codec(syncResponse)
 export const LastingValues: Codec<ValueOf<typeof lastingValues>> = codec(lastingValues)

@@ -1,7 +1,9 @@
-import { every, type Cancel, type Clock } from './environment.ts'
-import { isFound, type Member } from './member.ts'
+/** Connects this node with the members, with the addresses that the user named, and with those of the last run. */
+import { every, type Cancel, type Clock } from '../environment.ts'
+import type { FailureDetector } from './failure-detector.ts'
+import type { Member } from './member.ts'
 import { meshMax, type Memberlist } from './memberlist.ts'
-import type { Network } from './network.ts'
+import type { Network } from '../network/network.ts'
 
 /** Attempts to connect with an address that the user or the last run gave, or with a member. */
 interface Attempts {
@@ -39,44 +41,49 @@ const secondDialMs = { usual: 400, busy: 5000 }
 const dialsMax = 4
 /** While a server starts on a busy machine, or a network returns, the first attempts can fail. */
 const unreachableMs = 3000
+/** Discovery finds a running node at least every 10 s, unless a packet gets lost. */
+const foundMs = 25_000
 /** In a larger cluster each node has about so many connections, and messages are forwarded. */
 const connectionsInLargeCluster = 20
 
-/** Connects this node with the others. */
 export class Dialler {
   #seeds: readonly Seed[] = []
   readonly #attempts = new WeakMap<Member, MemberAttempts>()
+  /** When discovery found a member last, and since when it has done so regularly. */
+  readonly #found = new WeakMap<Member, { readonly at: number; readonly since: number }>()
   /** Attempts that have not ended. */
   readonly #dials = new Set<Dial>()
-  #cancel: Cancel = () => {}
+  stop: Cancel = () => {}
 
   constructor(
     readonly memberlist: Memberlist,
-    readonly network: Network,
+    readonly detector: Pick<FailureDetector, 'isRecovering'>,
+    readonly network: Pick<Network, 'dial'>,
     readonly clock: Clock,
   ) {}
 
   start(): void {
-    this.#cancel = every(this.clock, tickMs, () => this.#tick())
-  }
-
-  stop(): void {
-    this.#cancel()
+    this.stop = every(this.clock, tickMs, () => this.#tick())
   }
 
   /** Connects with these addresses whenever no member that answered there is connected: those of the user, and those of the last run. */
   setSeeds(peers: readonly string[], known: readonly string[] = []): void {
-    this.#seeds = [...new Set([...peers, ...known])].map(
-      (address) =>
-        this.#seeds.find((seed) => seed.address === address) ?? {
-          address,
-          isPeer: peers.includes(address),
-          peer: undefined,
-          nextAt: 0,
-          hasFailed: false,
-          pauseMs: dialMs.min,
-        },
-    )
+    const fresh = { peer: undefined, nextAt: 0, hasFailed: false, pauseMs: dialMs.min }
+    const seedOf = (address: string): Seed =>
+      this.#seeds.find((seed) => seed.address === address) ?? { ...fresh, address, isPeer: peers.includes(address) }
+    this.#seeds = [...new Set([...peers, ...known])].map(seedOf)
+  }
+
+  /** Discovery or a dial found a peer. */
+  found(peer: string, addresses: readonly string[]): void {
+    const [member, now] = [this.memberlist.get(peer), this.clock.now()]
+    this.#found.set(member, { at: now, since: this.#isFound(member, now) ? this.#found.get(member)!.since : now })
+    this.memberlist.found(peer, addresses, now)
+  }
+
+  /** Whether discovery still finds the member, and has done so in its present status. */
+  #isFound(member: Member, now: number): boolean {
+    return (this.#found.get(member)?.at ?? Number.NEGATIVE_INFINITY) >= Math.max(member.health.statusAt, now - foundMs)
   }
 
   /** The addresses that the user named and at which no server answers. */
@@ -89,18 +96,15 @@ export class Dialler {
     const now = this.clock.now()
     const isUnreachable = (member: Member): boolean => {
       const { hasFailed, since } = this.#attemptsOf(member)
-      return (member.status ?? 'dead') === 'dead' && isFound(member, now) && hasFailed && since < now - unreachableMs
+      return (member.status ?? 'dead') === 'dead' && this.#isFound(member, now) && hasFailed && since < now - unreachableMs
     }
-    return this.memberlist
-      .all()
-      .filter(isUnreachable)
-      .map(({ addresses }) => addresses)
+    return this.memberlist.all().flatMap((member) => (isUnreachable(member) ? [member.addresses] : []))
   }
 
   #tick(): void {
     const now = this.clock.now()
     for (const member of this.memberlist.all()) {
-      if (member.isConnected || member.peer === this.memberlist.own.peer) continue
+      if (member.isConnected || member === this.memberlist.self) continue
       const attempts = this.#attemptsOf(member)
       if (now >= attempts.nextAt && this.#dials.size < dialsMax) void this.#dial(member, attempts, now)
     }
@@ -108,8 +112,8 @@ export class Dialler {
   }
 
   #attemptsOf(member: Member): MemberAttempts {
-    const { disconnectedAt, foundSince, peer, wasConnected } = member
-    const since = Math.max(disconnectedAt, foundSince)
+    const { disconnectedAt, peer, wasConnected } = member
+    const since = Math.max(disconnectedAt, this.#found.get(member)?.since ?? 0)
     let attempts = this.#attempts.get(member)
     if (attempts?.since !== since) {
       const nextAt = Math.max(since, disconnectedAt + (wasConnected ? dialMs.min / 2 : 0)) + this.#delayMs(peer, wasConnected)
@@ -121,8 +125,8 @@ export class Dialler {
 
   /** So that both sides do not dial at the same time, the peer with the smaller ID dials first. */
   #delayMs(peer: string, wasConnected: boolean): number {
-    if (this.memberlist.own.peer < peer) return 0
-    return !wasConnected && this.memberlist.isRecovering ? secondDialMs.busy : secondDialMs.usual
+    if (this.memberlist.self.peer < peer) return 0
+    return !wasConnected && this.detector.isRecovering ? secondDialMs.busy : secondDialMs.usual
   }
 
   async #dial(member: Member, attempts: MemberAttempts, now: number): Promise<void> {
@@ -137,14 +141,14 @@ export class Dialler {
   async #dialSeed(seed: Seed, now: number): Promise<void> {
     seed.nextAt = now + seed.pauseMs
     const known = seed.peer === undefined ? undefined : this.memberlist.find(seed.peer)
-    if (known?.isConnected === true || known?.feed === this.memberlist.own) return
+    if (known?.isConnected === true || known === this.memberlist.self) return
     const isKnownAddress = this.memberlist.connections().some((each) => each.description?.addresses.includes(seed.address))
     const dial = { addresses: [seed.address], peer: undefined }
     if (isKnownAddress || this.#isUnderWay(dial)) return
     seed.peer = await this.#connect(dial)
     seed.hasFailed = seed.peer === undefined
     seed.pauseMs = seed.hasFailed ? Math.min(dialMs.max, 1.2 * seed.pauseMs) : dialMs.min
-    if (seed.peer !== undefined) this.memberlist.found(seed.peer, [seed.address])
+    if (seed.peer !== undefined) this.found(seed.peer, [seed.address])
   }
 
   /** Two simultaneous dials of one peer would make two connections. Different peers can have a common address, such as Docker's bridge. */
@@ -164,7 +168,7 @@ export class Dialler {
   /** In a large cluster each node connects with a random part of the others. Both sides of a pair compute the same answer. */
   #wants(peer: string): boolean {
     const count = this.memberlist.live().length
-    return count <= meshMax || pairNumber(this.memberlist.own.peer, peer) < connectionsInLargeCluster / count
+    return count <= meshMax || pairNumber(this.memberlist.self.peer, peer) < connectionsInLargeCluster / count
   }
 }
 

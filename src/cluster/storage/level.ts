@@ -1,3 +1,4 @@
+/** Loads and opens LevelDB. */
 import type { ClassicLevel } from 'classic-level'
 
 /**

@@ -1,6 +1,12 @@
-import type { Publisher } from '../model/cluster-state.ts'
-import type { EntityId } from '../model/entity-id.ts'
-import type { Identity } from './identity.ts'
+/**
+ * The feed is the CRDT: the append-only log of the Yjs updates of one peer. Only its author can extend it, because each head is signed. Every node stores it and can pass it on.
+ *
+ * It consists of one or two segments. During a compaction the author copies the live entries from the old segment to the new one in small
+ * steps, and then drops the old one. So the memory follows the number of live entries, and no step takes long.
+ */
+import type { Publisher } from '../../model/cluster-state.ts'
+import type { EntityId } from '../../model/entity-id.ts'
+import type { Identity } from '../network/identity.ts'
 import { Head, type Message } from './messages.ts'
 import { chain, deleted, emptyHash, Segment, type Change, type Key, type Stored } from './segment.ts'
 
@@ -22,12 +28,6 @@ const copiesPerCommit = { busy: 32, idle: 1000 }
 /** A long feed is passed on in parts of about this size. */
 const partBytes = 128 * 1024
 
-/**
- * The append-only feed of one peer. Only its author can extend it, because each head is signed. Every node stores it and can pass it on.
- *
- * It consists of one or two segments. During a compaction the author copies the live entries from the old segment to the new one in small
- * steps, and then drops the old one. So the memory follows the number of live entries, and no step takes long.
- */
 export abstract class Feed implements Publisher {
   /** Whether its entries count in the cluster state. */
   isActive = false
@@ -267,10 +267,10 @@ export class FeedCopy extends Feed {
 
   /**
    * Extends the copy if the updates follow on from it and have the hash in the head: all of them or none. It pauses between short steps,
-   * because a message can contain a whole feed. It yields each key when it has a new value, in order. Only an answer with a backlog of updates is
+   * because a message can contain a whole feed. It yields each key when it has a new value, in order. Only a sync with a backlog of updates is
    * history, of which the last value of each key is enough.
    */
-  *receive({ first, updates, ...head }: Message, isAnswer: boolean): Steps<void> {
+  *receive({ first, updates, ...head }: Message, isSync: boolean): Steps<void> {
     if (this.isBusy || head.heartbeat <= (this.head?.heartbeat ?? 0)) return
     const isReplaced = first === head.oldStart && (this.#isCorrupt || this.current.length < first)
     const [old, current] = isReplaced ? [undefined, new Segment(first)] : [this.old, this.current]
@@ -282,7 +282,7 @@ export class FeedCopy extends Feed {
       if (!(yield* matchesHash(head, old, current, added))) return
       this.#isCorrupt = !(yield* isReplaced
         ? this.#replace(head, current, added)
-        : this.#extend(head, added, isAnswer && added.length > backlogMax))
+        : this.#extend(head, added, isSync && added.length > backlogMax))
     } finally {
       this.#coming = undefined
     }

@@ -2,7 +2,7 @@
  * The limit of entries. Each node keeps it by refusing new names of its own, so that no lamp is lost. Others ignore a node only if that fails,
  * because it has a higher limit or is of release 0.2.
  */
-import type { Member } from './member.ts'
+import type { Member } from '../membership/member.ts'
 
 /** From this part of the limit on, a server that has its share cannot add names. */
 const fullPart = 0.9
@@ -25,3 +25,7 @@ export function isTooLarge(member: Member, others: readonly Member[], entriesMax
   )
   return member.entries > entriesMax || member.entries + totalOf(preferred) > overdraft * entriesMax
 }
+
+/** Whether this node can set a key that it has no entry of. A lasting key that another node has set is no new name. */
+export const hasRoom = (self: Member, live: readonly Member[], entriesMax: number, isKnownName: boolean): boolean =>
+  !fullMembers(live, entriesMax).includes(self) || (isKnownName && self.entries < entriesMax)

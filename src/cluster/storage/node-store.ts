@@ -1,9 +1,12 @@
+/**
+ * What a node keeps over a restart: its entity ID, its incarnation, its persistent entries, and the addresses of other nodes. A node without
+ * a data directory has an empty store that keeps nothing.
+ */
 import { join } from 'node:path'
-import { isPersistent, type AnyChannel } from '../model/channel.ts'
-import type { EntityId } from '../model/entity-id.ts'
-import type { Entry } from '../model/reducer.ts'
-import type { NodeOptions } from './options.ts'
-import type { Stored } from './segment.ts'
+import { isPersistent, type AnyChannel } from '../../model/channel.ts'
+import type { EntityId } from '../../model/entity-id.ts'
+import type { Entry } from '../../model/reducer.ts'
+import type { Stored } from '../feed/segment.ts'
 import { openLevelStorage, type Storage } from './storage.ts'
 
 /** An entry that the node publishes again after a restart. */
@@ -13,12 +16,10 @@ export interface KeptEntry {
   readonly entry: Stored
 }
 
+type Place = { readonly storage?: () => Promise<Storage>; readonly dataDirectory?: string }
+
 const addressesMax = 100
 
-/**
- * What a node keeps over a restart: its entity ID, its incarnation, its persistent entries, and the addresses of other nodes. A node without
- * a data directory has an empty store that keeps nothing.
- */
 export class NodeStore {
   /** Why the disk refused the last value. */
   fault: string | undefined
@@ -35,7 +36,7 @@ export class NodeStore {
   }
 
   /** Opens the data directory and reads what the last run left. */
-  static async open({ storage: openStorage, dataDirectory }: Pick<NodeOptions, 'storage' | 'dataDirectory'>): Promise<NodeStore> {
+  static async open({ storage: openStorage, dataDirectory }: Place): Promise<NodeStore> {
     const storage = await (openStorage?.() ?? (dataDirectory === undefined ? undefined : openLevelStorage(join(dataDirectory, 'store'))))
     try {
       return new NodeStore(storage, (await storage?.read()) ?? new Map())

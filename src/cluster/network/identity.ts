@@ -1,3 +1,4 @@
+/** The key with which a node signs, and the hardware address from which its entity ID can be derived. */
 import { createPublicKey, generateKeyPairSync, sign, verify, type KeyObject } from 'node:crypto'
 import { networkInterfaces } from 'node:os'
 import { publicKeyFromRaw } from '@libp2p/crypto/keys'

@@ -2,13 +2,13 @@
  * What the core relies on from every `Network`. The invariants are checked on the virtual network, so it must behave as the real one does.
  */
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { silentLog } from '../../src/cluster/environment.ts'
-import { createIdentity } from '../../src/cluster/identity.ts'
-import { Libp2pNetwork } from '../../src/cluster/libp2p-network.ts'
-import type { Network } from '../../src/cluster/network.ts'
-import { seededRandom, VirtualClock } from '../../src/testing/virtual-clock.ts'
-import { VirtualLan, VirtualNetwork } from '../../src/testing/virtual-lan.ts'
-import { pass } from '../wait.ts'
+import { silentLog } from '../../../src/cluster/environment.ts'
+import { createIdentity } from '../../../src/cluster/network/identity.ts'
+import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
+import type { Network } from '../../../src/cluster/network/network.ts'
+import { seededRandom, VirtualClock } from '../../../src/testing/virtual-clock.ts'
+import { VirtualLan, VirtualNetwork } from '../../../src/testing/virtual-lan.ts'
+import { pass } from '../../wait.ts'
 
 interface Medium {
   network(name: string): Network

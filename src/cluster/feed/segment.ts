@@ -1,3 +1,4 @@
+/** A segment is a part of a feed: a Yjs document with a map for each channel, and the updates that created it. Only this file uses Yjs. */
 import { hash as digest } from 'node:crypto'
 import * as decoding from 'lib0/decoding'
 import * as encoding from 'lib0/encoding'
@@ -19,7 +20,6 @@ export const emptyHash: Uint8Array = new Uint8Array(32)
 /** Extends a hash chain by one update. */
 export const chain = (hash: Uint8Array, update: Uint8Array): Uint8Array => digest('sha256', Buffer.concat([hash, update]), 'buffer')
 
-/** A part of a feed: a Yjs document, and the updates that created it. */
 export class Segment {
   // Yjs would make a random ID for each document.
   readonly #document = new Y.Doc({ guid: 'segment' })

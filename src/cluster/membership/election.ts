@@ -1,0 +1,51 @@
+/**
+ * Chooses the feeds that count: of all live nodes of an entity the one that started last. The start is part of the signed feed, so all nodes choose the
+ * same one.
+ */
+import type { EntityId } from '../../model/entity-id.ts'
+import { isLive } from './failure-detector.ts'
+import { isComplete, type Member } from './member.ts'
+
+/** Two nodes of one entity are a conflict when the older one still runs so long after the newer one appeared. */
+const conflictMs = 1000
+
+type WasHeard = (member: Member, since: number) => boolean
+
+/** The member that counts for each entity. */
+export function elect(all: readonly Member[], wasHeard: WasHeard): Map<EntityId, Member> {
+  const members = all.filter(({ description, isIgnored }) => description !== undefined && !isIgnored)
+  const newest = newestOf(members.filter((member) => member.status !== undefined && (member.hasCounted || isComplete(member))))
+  const canCount = (member: Member): boolean => {
+    // A node that was not heard after a later one of its entity had appeared has ended, also when the later one stops.
+    const successor = newest.get(member.feed.entity)
+    if (successor !== undefined && successor !== member && !wasHeard(member, successor.health.appearedAt)) return false
+    // An active feed stays active during a partition. Any other one must be complete first, so that no old value comes back.
+    return isLive(member) && (member.feed.isActive || isComplete(member))
+  }
+  return newestOf(members.filter(canCount))
+}
+
+/** The entities of which several nodes run, each with these nodes. The first one counts. */
+export function conflicts(all: readonly Member[], wasHeard: WasHeard): Member[][] {
+  const byEntity = new Map<EntityId, Member[]>()
+  for (const member of all) {
+    const { entity } = member.feed
+    if (member.status === 'alive' && entity !== '') byEntity.set(entity, [...(byEntity.get(entity) ?? []), member])
+  }
+  const rivals = [...byEntity.values()].map((members) => members.sort((a, b) => (startedLater(a, b) ? -1 : 1)))
+  return rivals.filter(([newest, next]) => next !== undefined && wasHeard(next, newest!.health.appearedAt + conflictMs))
+}
+
+function newestOf(members: readonly Member[]): Map<EntityId, Member> {
+  const newest = new Map<EntityId, Member>()
+  for (const member of members) {
+    const known = newest.get(member.feed.entity)
+    if (known === undefined || startedLater(member, known)) newest.set(member.feed.entity, member)
+  }
+  return newest
+}
+
+function startedLater(a: Member, b: Member): boolean {
+  const [first, second] = [a.description?.incarnation ?? 0, b.description?.incarnation ?? 0]
+  return first === second ? a.peer > b.peer : first > second
+}

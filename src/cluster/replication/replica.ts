@@ -1,0 +1,142 @@
+/** The replica: this node's copies of all feeds, and the cluster state that follows from those that count. */
+import type { AnyChannel } from '../../model/channel.ts'
+import { ClusterState, type StateHandlers } from '../../model/cluster-state.ts'
+import { runInSteps, type Clock } from '../environment.ts'
+import { descriptionKey, type Feed, type FeedCopy, type OwnFeed } from '../feed/feed.ts'
+import { Head, type Message } from '../feed/messages.ts'
+import type { Stored } from '../feed/segment.ts'
+import { isComplete, readDescription, type Member } from '../membership/member.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
+import { isTooLarge } from './entry-limit.ts'
+
+export interface ReplicaOptions extends StateHandlers {
+  readonly channels: readonly AnyChannel[]
+  /** How many entries the cluster can have. */
+  readonly entriesMax: number
+  readonly onDescription: (member: Member) => void
+  /** This peer has updates that are missing here. */
+  readonly onMissing: (peer: string) => void
+  /** A feed has ceased to count. */
+  readonly onFeedEnded: () => void
+}
+
+export class Replica {
+  readonly states: ReadonlyMap<string, ClusterState>
+  /** The feeds that count. */
+  #active = new Set<Feed>()
+  /** Feeds that began or ceased to count, and whose keys are still being computed: once for each such change. */
+  readonly #changing: Feed[] = []
+
+  constructor(
+    readonly own: OwnFeed,
+    readonly memberlist: Memberlist,
+    readonly clock: Clock,
+    readonly options: ReplicaOptions,
+  ) {
+    this.states = new Map(options.channels.map((channel) => [channel.name, new ClusterState(channel, options)]))
+  }
+
+  /** Sets an entry of the own feed, or withdraws it with undefined. The cluster state here has it at once. */
+  set(channel: string, key: string, entry: Stored | undefined): void {
+    this.own.set(channel, key, entry)
+    this.memberlist.counted(this.own.entryCount)
+    this.#refresh(this.own, channel, key)
+  }
+
+  /** The time of the newest entry of a key that was ever seen, also of members that are dead or cut off, or 0. */
+  newestTime(channel: string, key: string): number {
+    const known = this.states.get(channel)?.newest(key)?.time ?? 0
+    return this.memberlist.all().reduce((newest, { feed }) => Math.max(newest, feed.get(channel, key)?.[1] ?? 0), known)
+  }
+
+  /** Chooses the feeds that count, and computes the keys of those for which this changed. */
+  activate(): void {
+    const active = this.memberlist.elect()
+    const changed = [...this.#active, ...active].filter((feed) => feed.isActive !== active.has(feed))
+    if (changed.length === 0) return
+    this.#active = active
+    for (const feed of changed) feed.isActive = active.has(feed)
+    this.#changing.push(...changed)
+    runInSteps(this.clock, this.#refreshAll(changed), () => {
+      for (const feed of changed) this.#changing.splice(this.#changing.indexOf(feed), 1)
+    })
+    if (changed.some(({ isActive }) => !isActive)) this.options.onFeedEnded()
+  }
+
+  *#refreshAll(feeds: readonly Feed[]): Generator<void> {
+    for (const feed of feeds) {
+      for (const key of feed.keys()) {
+        if (key !== undefined && key[0] !== descriptionKey[0]) this.#refresh(feed, ...key)
+        yield
+      }
+    }
+  }
+
+  /** A key of a feed changed. */
+  #refresh(feed: Feed, channel: string, key: string): void {
+    if (channel === descriptionKey[0]) this.#readDescription(feed)
+    else this.states.get(channel)?.refresh(key, this.#changing.length === 0 ? [feed] : [feed, ...this.#changing])
+  }
+
+  #readDescription(feed: Feed): void {
+    const member = this.memberlist.all().find((each) => each.feed === feed)
+    const description = readDescription(feed.get(...descriptionKey)?.[0])
+    if (member === undefined || description === undefined) return
+    if (feed.entity !== description.entity) {
+      // The entries of a feed belong to its entity: they end under the old one and begin under the new one.
+      this.memberlist.describe(feed.peer, undefined)
+      if (feed.isActive) this.activate()
+      feed.entity = description.entity
+    }
+    this.memberlist.describe(feed.peer, description)
+    // A copy is activated when it is complete.
+    if (!feed.isBusy) this.activate()
+    this.options.onDescription(member)
+  }
+
+  /** Returns whether the message is a genuine one of another node. */
+  receive(message: Message, neighbour: string, isSync: boolean): boolean {
+    // Neighbours would take a message that this node forwards in its own name for genuine.
+    if (message.peer === this.own.peer || !this.#isGenuine(message, neighbour)) return false
+    const member = this.memberlist.get(message.peer)
+    if (neighbour === message.peer) this.memberlist.hearProbe(neighbour, true)
+    if (!isSync || neighbour === message.peer) this.memberlist.hear(message)
+    else if (!this.memberlist.hearPassedOn(message)) return true
+    const feed = member.feed as FeedCopy
+    if (feed.isBusy || this.#isOverLimit(member)) return true
+    runInSteps(this.clock, this.#extend(feed, message, isSync), () => {
+      if (!feed.isActive) this.activate()
+      if (isComplete(member)) return
+      // After a sync only the author is sure to have more. Otherwise its next heartbeat leads to another sync.
+      if (!isSync) this.options.onMissing(neighbour)
+      else if (member.isConnected) this.options.onMissing(member.peer)
+    })
+    return true
+  }
+
+  *#extend(feed: FeedCopy, message: Message, isSync: boolean): Generator<void> {
+    // The feed can cease to count between two steps. The keys that it has lost until then must still leave the cluster state.
+    const counted = feed.isActive || this.#changing.includes(feed)
+    for (const keys of feed.receive(message, isSync)) {
+      for (const [channel, key] of keys ?? []) {
+        if (counted || channel === descriptionKey[0]) this.#refresh(feed, channel, key)
+      }
+      yield
+    }
+  }
+
+  /** The connection has already proved the key of the neighbour itself. */
+  #isGenuine(message: Message, neighbour: string): boolean {
+    return message.peer === neighbour || this.own.identity.verify(message.peer, Head.encode(message), message.signature)
+  }
+
+  /** Ignores a member as long as it has too many entries. */
+  #isOverLimit(member: Member): boolean {
+    const others = this.memberlist.all().filter((other) => other !== member && other.feed !== this.own)
+    const isOver = isTooLarge(member, others, this.options.entriesMax)
+    if (isOver === member.isIgnored) return isOver
+    this.memberlist.ignore(member.peer, isOver)
+    this.activate()
+    return isOver
+  }
+}

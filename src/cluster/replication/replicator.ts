@@ -1,0 +1,139 @@
+/** The replicator publishes the feed of this node by gossip, hands the messages of others to the replica, and decides which of them are forwarded. */
+import { pause, type Cancel, type Clock } from '../environment.ts'
+import { descriptionKey, type OwnFeed } from '../feed/feed.ts'
+import { Message } from '../feed/messages.ts'
+import type { Stored } from '../feed/segment.ts'
+import type { FailureDetector } from '../membership/failure-detector.ts'
+import type { Description } from '../membership/member.ts'
+import { meshMax, type Memberlist } from '../membership/memberlist.ts'
+import type { Network } from '../network/network.ts'
+import type { Replica } from './replica.ts'
+
+/** Changes within this time share a message. Each message takes some 0.5 ms of processor time here, and as much on every other node. */
+const batchMs = 10
+/** Larger messages are published without their updates. Each receiver then fetches them at its own pace. */
+const updatesMaxBytes = 256 * 1024
+/** A new node gets this time for each member to connect with it. */
+const connectMsPerMember = 1000
+
+export class Replicator {
+  isPublishing = false
+  #isCommitDue = false
+  #committedAt = Number.NEGATIVE_INFINITY
+  #signedAt = Number.NEGATIVE_INFINITY
+  /** Another node suspects this one. */
+  #isRefuting = false
+  #cancelHeartbeat: Cancel = () => {}
+
+  constructor(
+    readonly own: OwnFeed,
+    readonly replica: Pick<Replica, 'set' | 'receive'>,
+    readonly memberlist: Memberlist,
+    readonly detector: Pick<FailureDetector, 'heardGossip' | 'suspicions'>,
+    readonly network: Pick<Network, 'publish'>,
+    readonly clock: Clock,
+  ) {}
+
+  /** Writes what was set before the start. Other nodes must find the feed complete, or they would switch to a part of it. */
+  async prepare(): Promise<void> {
+    while (this.own.hasChanges) {
+      this.own.commit()
+      await pause(this.clock, 0)
+    }
+  }
+
+  /** Tells the other nodes that this one stops, and whether it will be back. */
+  stop(returnMs: number): void {
+    if (this.isPublishing) {
+      while (this.own.hasChanges) this.commit()
+      this.#publish(this.own.commit({ ...this.head(), leaves: 1 + returnMs }))
+    }
+    this.isPublishing = false
+    this.#cancelHeartbeat()
+  }
+
+  /** Publishes an entry, or withdraws it with undefined. */
+  set(channel: string, key: string, entry: Stored | undefined): void {
+    this.replica.set(channel, key, entry)
+    this.commitSoon()
+  }
+
+  describe(description: Description): void {
+    const [known, time] = this.own.get(...descriptionKey) ?? [undefined, 0]
+    if (JSON.stringify(known) !== JSON.stringify(description)) this.set(...descriptionKey, [description, time + 1])
+  }
+
+  /** A published message arrived. Returns whether the neighbours of this node need it from here. */
+  hear(data: Uint8Array, neighbour: string): boolean {
+    let message: Message
+    try {
+      message = Message.decode(data)
+    } catch {
+      return false
+    }
+    if (!this.replica.receive(message, neighbour, false)) return false
+    this.detector.heardGossip(message)
+    if (message.suspects.some(({ peer }) => peer === this.own.peer)) {
+      this.#isRefuting = true
+      this.commitSoon()
+    }
+    return message.signature.length > 0 && this.#needsForwarding(message)
+  }
+
+  /**
+   * If all members connect with each other, a message of a node that has just started is not forwarded by another such node: when many start at
+   * once, this would take all processor time.
+   */
+  #needsForwarding({ peer, connections }: Message): boolean {
+    const { knownCount, self } = this.memberlist
+    const connectMs = knownCount <= meshMax ? connectMsPerMember * knownCount : 0
+    const authorMs = this.clock.wallMs() - (this.memberlist.find(peer)?.description?.incarnation ?? Number.POSITIVE_INFINITY)
+    const ownMs = this.clock.now() - self.health.appearedAt
+    return this.#isPartial(connections) && Math.max(authorMs, ownMs) >= connectMs
+  }
+
+  /** Whether some live members do not get the messages of a node with so many connections. */
+  #isPartial(connections: number): boolean {
+    return connections < this.memberlist.knownCount - 1
+  }
+
+  /** The first change after a pause is published at the end of the current turn. The following ones wait and share a message. */
+  commitSoon(): void {
+    if (this.#isCommitDue || !this.isPublishing) return
+    this.#isCommitDue = true
+    const waitMs = this.#committedAt + batchMs - this.clock.now()
+    if (waitMs <= 0) queueMicrotask(() => this.commit())
+    else this.clock.after(waitMs, () => this.commit())
+  }
+
+  commit(): void {
+    this.#isCommitDue = false
+    this.#committedAt = this.clock.now()
+    if (!this.isPublishing) return
+    this.#publish(this.own.commit(this.head()))
+    if (!this.own.hasChanges) return
+    this.#isCommitDue = true
+    this.clock.after(0, () => this.commit())
+  }
+
+  /** Some messages are always signed, so that the others can pass on the feed of this node to a new one. */
+  head(): Parameters<OwnFeed['commit']>[0] {
+    const nextMs = this.memberlist.heartbeatMs
+    const suspects = this.detector.suspicions()
+    // A suspicion and its refutation must reach every node, also where a connection is dead. So all nodes forward them.
+    const connections = this.#isRefuting || suspects.length > 0 ? 0 : this.memberlist.connections().length
+    const isSigned = this.#isPartial(connections) || this.clock.now() - this.#signedAt > this.memberlist.minHeartbeatMs / 2
+    return { nextMs, connections, suspects, isSigned }
+  }
+
+  /** Every message is also a heartbeat. A separate heartbeat follows only when nothing else was published. */
+  #publish(message: Message): void {
+    const { network, clock } = this
+    if (message.signature.length > 0) this.#signedAt = clock.now()
+    this.#isRefuting = false
+    const data = Message.encode(message)
+    network.publish(data.length > updatesMaxBytes ? Message.encode({ ...message, first: message.length, updates: [] }) : data)
+    this.#cancelHeartbeat()
+    this.#cancelHeartbeat = clock.after(this.memberlist.heartbeatMs, () => this.commit())
+  }
+}
