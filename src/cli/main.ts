@@ -1,4 +1,5 @@
 #!/usr/bin/env node
+/** The entry of the program. */
 import { run } from './program.ts'
 
 process.stdout.on('error', ({ code, message }: NodeJS.ErrnoException) => {
