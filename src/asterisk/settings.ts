@@ -23,8 +23,8 @@ export interface AsteriskSettings {
   readonly devicesLocal?: RegExp
   readonly mailboxesIn?: RegExp
   readonly mailboxesOut?: RegExp
-  /** Whether all servers read the same voicemail messages. Default: `separate`. */
-  readonly mailboxStorage?: 'separate' | 'shared'
+  /** Whether all servers read the same voicemail messages. Default: `auto`, which means that this is not known. */
+  readonly mailboxStorage?: 'auto' | 'separate' | 'shared'
 }
 
 export interface Credentials {

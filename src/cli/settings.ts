@@ -177,10 +177,10 @@ export const table = {
     mailboxesIn: one('REGEX', '.*', regex, 'Only mailboxes that match are taken from Asterisk.'),
     mailboxesOut: one('REGEX', '.*', regex, 'Only mailboxes that match are given to Asterisk.'),
     mailboxStorage: one(
-      'separate|shared',
-      'separate',
-      word('separate', 'shared'),
-      'Whether each server stores its own voicemail, or all read one storage (NFS, ODBC, IMAP). With separate, a count that this server reports again, as pollmailboxes=yes makes it do, does not replace the newer count of another server.',
+      'auto|separate|shared',
+      'auto',
+      word('auto', 'separate', 'shared'),
+      'Whether each server stores its own voicemail, or all read one storage (NFS, ODBC, IMAP). It decides what a count means that this server reports again: nothing with separate, the truth with shared. auto believes it if it comes alone, which is wrong for pollmailboxes=yes from Asterisk 17 on.',
     ),
   },
 }
