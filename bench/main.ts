@@ -19,7 +19,7 @@ const usage = `npm run bench -- [options]
   --product NAME       compare only with this product: ${Object.keys(products).join(', ')}
   --rounds N           repeat each suite N times (default 1)
   --against CHECKOUT   measure the Lampfield of another checkout by turns with this one
-  --readme             measure everything and write the figures into README.md
+  --readme             measure everything and write the figures into bench/README.md
   --help               print this text
 
 --only and --product can be given several times.
@@ -67,7 +67,7 @@ if (options.readme && (options.only ?? options.against) !== undefined) fail('--r
 
 const git = (...args: readonly string[]): string => execFileSync('git', args, { encoding: 'utf8' }).trim()
 if (options.readme && git('status', '--porcelain', 'src', 'package-lock.json') !== '')
-  fail('README.md tells the figures of one revision: commit the changes in src first')
+  fail('bench/README.md tells the figures of one revision: commit the changes in src first')
 const machine = `${cpus().length} cores, ${cpus()[0]?.model.trim()}, Node ${process.version}, revision ${git('rev-parse', '--short', 'HEAD')}`
 const startedAt = Date.now()
 const print = (text: string): void => void process.stdout.write(`${text}\n`)

@@ -71,25 +71,37 @@ export function plotOf(result: Result): string {
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${size}" font-family="sans-serif" font-size="13" fill="#808080">\n${parts.join('\n')}\n</svg>\n`
 }
 
-/** Writes the comparison with its plot, and the other figures in one table, between the two marks in README.md. */
+/** Writes all figures into bench/README.md, and the headline into README.md. */
 export function writeReadme(results: readonly Result[], machine: string): void {
   const comparison = results.find(({ name }) => name === 'versus')!
-  const plot = 'bench/versus.svg'
-  writeFileSync(plot, plotOf(comparison))
+  writeFileSync('bench/versus.svg', plotOf(comparison))
   const own = results.filter((result) => result !== comparison).flatMap(({ figures }) => [...figures])
   const cells = own.map(([measure, rows]) => [
     measure,
     [...rows].map(([row, samples]) => `${row}: ${format(quantile(samples, 0.5))}`).join('; '),
   ])
-  const text = [
+  writeBetweenMarks('bench/README.md', [
     tableOf(comparison),
-    `![The same figures with all samples](${plot})`,
+    '![The same figures with all samples](versus.svg)',
     markdown([['Lampfield', 'medians'], ...cells]),
     `Processes on one machine: ${machine}.`,
-  ].join('\n\n')
-  const readme = readFileSync('README.md', 'utf8')
+  ])
+  writeBetweenMarks('README.md', [headlineOf(comparison)])
+}
+
+function headlineOf({ figures }: Result): string {
+  const median = (measure: string): string => format(quantile(figures.get(measure)!.get('Lampfield')!, 0.5))
+  return (
+    `With three nodes on one machine, a change reaches all in ${median('single change (ms)')} ms, ` +
+    `a burst runs at ${median('changes per second, 20,000 at once')} changes a second,\n` +
+    `and a silent server is dropped after ${median('silent host noticed (ms)')} ms.`
+  )
+}
+
+function writeBetweenMarks(file: string, paragraphs: readonly string[]): void {
+  const marks = /(<!-- bench -->\n)[^]*(<!-- \/bench -->)/
   writeFileSync(
-    'README.md',
-    readme.replace(/(<!-- bench -->\n)[^]*(<!-- \/bench -->)/, (_, begin: string, end: string) => `${begin}\n${text}\n\n${end}`),
+    file,
+    readFileSync(file, 'utf8').replace(marks, (_, begin: string, end: string) => `${begin}\n${paragraphs.join('\n\n')}\n\n${end}`),
   )
 }

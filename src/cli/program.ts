@@ -1,3 +1,4 @@
+/** The command line: the commands that work without a running node, and the parser of all. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { Command as Parser, CommanderError } from 'commander'
@@ -21,6 +22,13 @@ import { paint, type Terminal } from './terminal.ts'
 /** `package.json` is two directories above `src/cli` and `dist/cli`. */
 const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as { readonly version: string }
 
+/** The flags that every command takes. */
+export const commonFlags = {
+  '--data-dir <directory>': 'the data directory of the node (LAMPFIELD_DATA_DIR)',
+  '--node <address>': 'ask a node on another machine, at the address of its page: https://pbx2:8090',
+  '--token-file <file>': 'the token that this node asks for',
+}
+
 const configFlag = { '--config <file>': `the configuration file (default: ${systemConfFile}, if it exists)` }
 
 /** The flags of the settings in `[general]`. `--data-dir` is known to all commands. */
@@ -33,7 +41,8 @@ const settingFlags = Object.fromEntries(
     ]),
 )
 
-const commands: readonly Command[] = [
+/** All commands, in the order of the help. */
+export const commands: readonly Command[] = [
   {
     usage: 'start',
     help: 'Runs a node until Ctrl-C. Each setting comes from its flag, else from the environment (LAMPFIELD_CLUSTER and so on), else from the configuration file.',
@@ -214,12 +223,10 @@ function createParser({ stdout, stderr }: Terminal, execute: (command: Command, 
   const program = new Parser('lampfield')
     .description('Shares device states and message waiting between PBX servers, without a broker.')
     .version(version, '--version')
-    .option('--data-dir <directory>', 'the data directory of the node (LAMPFIELD_DATA_DIR)')
-    .option('--node <address>', 'ask a node on another machine, at the address of its page: https://pbx2:8090')
-    .option('--token-file <file>', 'the token that this node asks for')
     .configureHelp({ showGlobalOptions: true })
     .configureOutput({ writeOut: (text) => stdout.write(text), writeErr: (text) => stderr.write(text.replace(/^error:/, 'lampfield:')) })
     .exitOverride()
+  for (const [flag, text] of Object.entries(commonFlags)) program.option(flag, text)
   for (const command of [...commands, completeCommand]) {
     const { usage, help, options = {}, examples = [] } = command
     const [, group, own = usage] = /^(\w+) (\w.*)$/.exec(usage) ?? []

@@ -1,3 +1,4 @@
+/** Metrics for Prometheus, with the meaning of each. */
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client'
 import type { Node } from '../cluster/node.ts'
 import type { MemberView } from '../cluster/views.ts'
@@ -9,12 +10,32 @@ const eventLoopMonitoringPrecision = 500
 const statuses: readonly MemberView['status'][] = ['self', 'alive', 'suspect', 'dead', 'left']
 
 /** The numbers of `/api/v1/stats` that only grow. */
-const totals = new Set(
-  (
-    'messages_in messages_out bytes_in bytes_out questions hook_runs hook_failures hook_changes_dropped asterisk_received asterisk_published ' +
-    'asterisk_malformed asterisk_refused http_refused'
-  ).split(' '),
-)
+const totals: Readonly<Record<string, string>> = {
+  messages_in: 'Gossip messages received.',
+  messages_out: 'Gossip messages published.',
+  bytes_in: 'Bytes received in gossip messages and sync responses, without encryption and framing.',
+  bytes_out: 'Bytes published in gossip messages, times the number of neighbours.',
+  questions: 'Requests sent to other servers, for missing updates and for comparisons.',
+  hook_runs: 'Runs of the hook.',
+  hook_failures: 'Runs of the hook that failed or exceeded their time limit.',
+  hook_changes_dropped: 'Changes for which the hook did not run, because too many were waiting.',
+  asterisk_received: 'States received from Asterisk.',
+  asterisk_published: 'States given to Asterisk.',
+  asterisk_malformed: 'SIP datagrams that could not be read.',
+  asterisk_refused: 'SIP datagrams from another address than that of Asterisk.',
+  http_refused: 'HTTP requests refused for their token, host or origin.',
+}
+
+/** Its other numbers. */
+const gauges: Readonly<Record<string, string>> = {
+  members_alive: 'Other servers that are alive.',
+  connections: 'Servers with a direct connection to this one.',
+  entries: 'States that all live servers report together.',
+  own_entries: 'States that this server reports.',
+  alarms: 'Present alarms of this node. "lampfield check" prints them.',
+  asterisk_problems: 'Present problems with Asterisk. "lampfield asterisk status" prints them.',
+  event_streams: 'Open streams of server-sent events.',
+}
 
 const delaySeconds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
 /** A server is dead before a change is on its way for so long. What arrives later is a copy of an older value. */
@@ -40,10 +61,12 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
     add('info', 'This node.', [[{ name, entity, cluster, version: program.version }, 1]])
     add('open_cluster', '1 if everyone on the network can join the cluster.', [[{}, keyed ? 0 : 1]])
     for (const [stat, value] of Object.entries(stats())) {
-      const help = `The same as ${stat} in /api/v1/stats.`
-      if (totals.has(stat)) new Counter({ name: `lampfield_${stat}_total`, help, registers: [registry] }).inc(value)
-      // Earlier releases have no other names.
-      add(stat, totals.has(stat) ? `The same as lampfield_${stat}_total.` : help, [[{}, value]])
+      const total = totals[stat]
+      if (total !== undefined) new Counter({ name: `lampfield_${stat}_total`, help: total, registers: [registry] }).inc(value)
+      // Earlier releases have no other names for the totals.
+      add(stat, gauges[stat] ?? `The same as ${total === undefined ? `${stat} in /api/v1/stats` : `lampfield_${stat}_total`}.`, [
+        [{}, value],
+      ])
     }
 
     const members = node.members()

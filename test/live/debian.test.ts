@@ -10,6 +10,7 @@ import { promisify } from 'node:util'
 import { expect, test as anyTest, type TestContext } from 'vitest'
 import { buildDebianPackage } from '../bundle.ts'
 import { has } from '../machine.ts'
+import { example } from '../manual/pages.ts'
 import { until } from '../wait.ts'
 import { Lan } from '../lan.ts'
 
@@ -105,6 +106,7 @@ async function makeDebian(directory: string): Promise<void> {
  * configuration file of release 0.2.
  */
 async function buildPackages(directory: string): Promise<void> {
+  expect(example('install.md', 'npm run deb')).toBe('npm ci && npm run deb\n')
   const file = join(root, await buildDebianPackage())
   expect((await stat(file)).size).toBeLessThan(45_000_000)
   await copyFile(file, join(directory, 'first.deb'))
@@ -136,7 +138,11 @@ test('a new Debian system installs, upgrades, removes and purges Lampfield', { t
   // As from a script: a question would end the installation.
   const install = (name: string): Promise<string> => system.run(`apt-get install -y /srv/${name}.deb 2>&1 </dev/null`)
 
-  expect(await install('first')).toContain('lampfield asterisk setup')
+  const installation = example('install.md', 'apt install')
+  expect(example('README.md', 'apt install')).toBe(installation + example('asterisk.md', 'asterisk setup'))
+  const first = `cd /srv && cp first.deb lampfield_1.deb && ${installation.trim()} -y 2>&1 </dev/null && rm lampfield_1.deb`
+  expect(await system.run(first)).toContain('lampfield asterisk setup')
+  expect(await system.run('ls /usr/share/doc/lampfield/manual')).toContain('install.md')
   expect(await system.run('systemctl is-active lampfield; systemctl is-enabled lampfield; command -v node || echo no Node.js')).toBe(
     'active\nenabled\nno Node.js',
   )

@@ -1,16 +1,14 @@
+/** Runs the commands and programs of README and of the manual that need no Asterisk. */
 import { execFileSync, spawnSync } from 'node:child_process'
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeAll, expect, test as anyTest } from 'vitest'
 import { has } from '../machine.ts'
+import { example, root } from '../manual/pages.ts'
 
 const test = anyTest.runIf(has('root', 'unshare', 'ip', 'mount', 'curl'))
-const root = join(import.meta.dirname, '../..')
-const readme = readFileSync(join(root, 'README.md'), 'utf8')
 /** Inside the package, so that examples can import it by its name. */
 const scratch = join(root, '.artifacts', 'readme')
-const blocks = (language: string): string[] =>
-  [...readme.matchAll(new RegExp(`\`\`\`${language}\n([^]*?)\`\`\``, 'g'))].map(([, text]) => text!)
 
 /** Runs a script as root of a machine of its own: only loopback, with a copy of /etc, and with an empty home, /tmp and /var/lib. */
 function run(script: string): string {
@@ -44,10 +42,11 @@ beforeAll(() => {
 })
 
 test('the first command runs a node, and the demo tells its story', () => {
-  expect(blocks('sh')[0]).toBe('npm ci && npm start\n')
+  const [start, tests, demo] = example('README.md', 'npm start').split('\n')
+  expect([start, tests]).toEqual([expect.stringMatching(/^npm ci && npm start /), expect.stringMatching(/^npm ci && npm test /)])
   const output = run(`npm start >/mnt/log 2>&1 &
 until grep 'joined the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
-${blocks('sh')[1]}`)
+${demo}`)
   expect(output).toContain('joined the cluster lampfield')
   expect(output).toContain('8. pbx3 is connected again')
   // Closing its terminal must not leave its nodes behind.
@@ -55,12 +54,12 @@ ${blocks('sh')[1]}`)
 })
 
 test('two nodes on one machine converge as described', () => {
-  const [, , start, use] = blocks('sh')
-  const nodes = start!.trim().split('\n')
+  const use = example('install.md', 'lampfield set')
+  const nodes = example('install.md', 'lampfield start').trim().split('\n')
   expect(nodes).toHaveLength(2)
   const output = run(`${nodes.map((command) => `${command} >/dev/null 2>&1 &`).join('\n')}
 until npx lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
-${use!.replace('\n', '\nuntil npx lampfield get Custom:mystate --data-dir /tmp/lampfield/b | grep -q INUSE; do sleep 0.2; done\n')}
+${use.replace('\n', '\nuntil npx lampfield get Custom:mystate --data-dir /tmp/lampfield/b | grep -q INUSE; do sleep 0.2; done\n')}
 curl -fsS http://127.0.0.1:8090/ | grep -o '<title>.*</title>'
 curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate`)
   expect(output).toContain('INUSE\nCustom:mystate is INUSE.')
@@ -70,9 +69,9 @@ curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate`)
 })
 
 test('without the Debian package, the commands for a new server work', () => {
-  // The setup needs a running Asterisk, and has tests of its own.
-  const commands = blocks('sh')[5]!.replace('npm install --global ./lampfield-*.tgz', 'true').replace('asterisk setup', 'asterisk config')
+  const commands = example('install.md', 'useradd').replace('npm install --global ./lampfield-*.tgz', 'true')
   const output = run(`${commands}
+lampfield asterisk config
 lampfield keygen /etc/lampfield/cluster.key
 sed -i 's/^;* *mode = .*/mode = bridge/; s/^;* *key_file = .*/key_file = \\/etc\\/lampfield\\/cluster.key/' /etc/lampfield/lampfield.conf
 lampfield config check
@@ -80,15 +79,33 @@ cat /etc/systemd/system/lampfield.service`)
   for (const text of ['enable --now lampfield', 'type=outbound-publish', 'ExecStart=']) expect(output).toContain(text)
 })
 
-test('the examples for TypeScript run', () => {
-  const [program, ...others] = blocks('ts')
-  // It does not end by itself, and has a test of its own with three servers.
-  expect(readFileSync(join(root, 'test/examples/slots.ts'), 'utf8')).toContain(program)
-  const files = others.map((text, number) => {
-    const name = `example${number}.ts`
-    writeFileSync(join(scratch, name), text)
-    return name
-  })
-  expect(files).toHaveLength(1)
-  expect(run(files.map((file) => `npx tsx .artifacts/readme/${file}`).join('\n'))).toMatch(/^\d+\n\d+\n$/)
+test('the commands for a wrong lamp and for monitoring work', () => {
+  const output = run(`useradd --system lampfield && mkdir -p /etc/lampfield
+${example('monitoring.md', 'urandom')}
+echo '${example('monitoring.md', 'http_token_file')}' >/etc/lampfield/lampfield.conf
+lampfield start --name paris >/dev/null &
+lampfield start --name lyon --data-dir /tmp/lyon --http none >/dev/null &
+until lampfield set PJSIP/100 RINGING --data-dir /tmp/lyon && lampfield get PJSIP/100 | grep -q RINGING; do sleep 0.2; done
+${example('troubleshooting.md', 'lampfield explain')}
+${example('troubleshooting.md', 'lampfield check')}
+${example('monitoring.md', 'lampfield check')}
+lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield/token`)
+  expect(output).toMatch(/PJSIP\/100 is RINGING[^]*lyon .* RINGING[^]*all agree[^]*all agree\nRINGING\n$/)
+})
+
+test('the shortest program counts its processes', () => {
+  writeFileSync(join(scratch, 'count.mjs'), example('README.md', 'createNode'))
+  const output = run(`node .artifacts/readme/count.mjs >/mnt/log &
+until grep -qx 1 /mnt/log; do sleep 0.2; done
+node .artifacts/readme/count.mjs >/dev/null &
+until grep -qx 2 /mnt/log; do sleep 0.2; done
+kill $!
+until tail -1 /mnt/log | grep -qx 1; do sleep 0.2; done
+cat /mnt/log`)
+  expect(output).toMatch(/^1\n2\n[^]*1\n$/)
+})
+
+test('the example of virtual time runs', () => {
+  writeFileSync(join(scratch, 'virtual.ts'), example('library.md', 'VirtualCluster'))
+  expect(run('npx tsx .artifacts/readme/virtual.ts')).toMatch(/^\d+\n\d+\n$/)
 })

@@ -1,17 +1,14 @@
-/** A dialplan finds the server on which a phone is registered: the lines of README.md. */
+/** A dialplan finds the server on which a phone is registered: the lines of the manual. */
 import { describe, expect, test } from 'vitest'
 import { has } from '../machine.ts'
+import { example } from '../manual/pages.ts'
 import { until } from '../wait.ts'
 import { fileLifetime } from './lifetime.ts'
 import { plain } from './plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from './server.ts'
 
 const users = `[users]
-exten => _1XX,1,Dial(PJSIP/\${EXTEN},30)
- same => n,ExecIf($["\${DIALSTATUS}" != "CHANUNAVAIL"]?Hangup())
- same => n,Set(servers=\${CURL(http://127.0.0.1:8090/where/PJSIP/\${EXTEN})})
- same => n,Dial(PJSIP/\${EXTEN}@\${SHIFT(servers)},30)
- same => n,UserEvent(Voicemail,Phone: \${EXTEN})
+${example('asterisk.md', '/where/')} same => n,UserEvent(Voicemail,Phone: \${EXTEN})
 `
 const endpoint = (name: string, context: string, contact = ''): string =>
   `[${name}]\ntype = endpoint\ncontext = ${context}\naors = ${name}\ndisallow = all\nallow = ulaw\n[${name}]\ntype = aor\n${contact}\n`
