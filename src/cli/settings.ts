@@ -174,6 +174,12 @@ export const table = {
       unless('none', regex),
       'Devices that each server has for itself, such as parking slots. They are neither taken from Asterisk nor given to it. Devices in latest are shared all the same.',
     ),
+    user: lines(
+      'NUMBER, DEVICES',
+      'none',
+      user,
+      'Phones of a user of FreePBX that are not named after her number. Other servers see them as the device User:NUMBER. "lampfield asterisk setup" sets it. Example: user = 200, DAHDI/1&PJSIP/5001',
+    ),
     mailboxesIn: one('REGEX', '.*', regex, 'Only mailboxes that match are taken from Asterisk.'),
     mailboxesOut: one('REGEX', '.*', regex, 'Only mailboxes that match are given to Asterisk.'),
     mailboxStorage: one(
@@ -299,6 +305,13 @@ function namedHint(text: string): readonly [extension: string, hint: Hint] {
   const hint = parseHint(devices)
   if (extension !== undefined && hint.devices.length + hint.presence.length > 0) return [extension + context, hint]
   throw invalid(`"${text.slice(0, 80)}" is not a hint such as 1234@default, PJSIP/alice&Custom:door`)
+}
+
+function user(text: string): readonly [number: string, devices: readonly string[]] {
+  const [, number, phones = ''] = /^(\d+)\s*,(.+)$/.exec(text.replaceAll(/["“”]/g, '')) ?? []
+  const { devices } = parseHint(phones)
+  if (number !== undefined && devices.length > 0) return [number, devices]
+  throw invalid(`"${text.slice(0, 80)}" is not a number and its phones, such as 200, DAHDI/1&PJSIP/5001`)
 }
 
 function program(text: string, directory: string): string {

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { Bridge } from '../asterisk/bridge.ts'
+import { followUsers } from '../asterisk/users.ts'
 import { hostOf } from '../cluster/network/address.ts'
 import { pinoLog, type Log, type LogLevel } from '../cluster/environment.ts'
 import { interfaceEntityId } from '../cluster/network/identity.ts'
@@ -95,6 +96,7 @@ class Service {
       log,
     }))
     if (asterisk.mode !== 'off') {
+      followUsers(node, new Map(asterisk.user), log)
       const journalFile = join(general.dataDir, 'asterisk.journal')
       this.#bridge = new Bridge({
         node,
