@@ -204,11 +204,12 @@ export const queries: readonly Command[] = [
     usage: 'explain <device>',
     help: 'Shows why a device has its state: what each server reports, and the rule that decided.',
     options: {
-      '--channel <event>': 'device_state (default) or mwi',
+      '--channel <event>': 'device_state or mwi (default: mwi for a mailbox, else device_state)',
       '--since <duration>': 'also show what happened since then, such as 30m or 1h',
     },
-    examples: ['explain Custom:mystate', 'explain PJSIP/alice --since 1h', 'explain --channel mwi 100@default'],
-    async ask(client, [name = ''], { channel = 'device_state', since }) {
+    examples: ['explain Custom:mystate', 'explain PJSIP/alice --since 1h', 'explain 100@default'],
+    async ask(client, [name = ''], { channel: chosen, since }) {
+      const channel = chosen ?? (await channelOf(name, client))
       const key = channel === 'mwi' ? parseMailbox(name) : name
       const explanation = await client.explain(channel, key)
       return since === undefined ? explanation : { ...explanation, history: await client.history(channel, key, timeBefore(since)) }
@@ -319,6 +320,13 @@ interface ReportedDevice {
 
 async function reportedBy(server: string, pattern: string | undefined, client: ControlClient): Promise<ReportedDevice[]> {
   return (await client.entries(server, pattern)).map(({ key, value, time, status }) => ({ name: key, state: String(value), time, status }))
+}
+
+/** Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such as `100@default` has neither. */
+async function channelOf(name: string, client: ControlClient): Promise<string> {
+  if (!/^[^:/]+@[^:/]+$/.test(name)) return 'device_state'
+  const { entries } = await client.explain('device_state', name)
+  return entries.length > 0 ? 'device_state' : 'mwi'
 }
 
 /** Undefined for a node without a bridge to Asterisk. */

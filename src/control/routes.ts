@@ -127,7 +127,7 @@ export function clusterRoutes(app: App, { node, history }: Sources): void {
   app.get('/check', about('check', 'Compares this node with all other servers', schemas.Check), async () => {
     const report = await node.check({ signal: AbortSignal.timeout(checkMaxMs) })
     const hasDevices = node.channels().some((role) => role.channel === 'device_state' && role.subscribe)
-    const note = hasDevices ? sameNumberNote(node.entries('device_state')) : undefined
+    const note = hasDevices ? sameNumberNote(node.entries('device_state'), node.members()) : undefined
     return { ...report, notes: note === undefined ? [] : [note] }
   })
   const changes = { querystring: Type.Object({ changes: Type.Integer({ default: 20 }) }) }
@@ -148,7 +148,7 @@ export function clusterRoutes(app: App, { node, history }: Sources): void {
     about('explain', 'What each server reports for a key, and which rule decided', schemas.Explanation, key),
     ({ params, query }) => {
       const explanation = node.explain(query.channel, keyOf(node, query.channel, params['*']))
-      const note = sameNumberNote(explanation.entries)
+      const note = sameNumberNote(explanation.entries, node.members())
       const rule = note === undefined ? explanation.rule : `${explanation.rule} ${note}`
       return { ...explanation, rule, value: explanation.value ?? null }
     },

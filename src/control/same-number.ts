@@ -5,14 +5,20 @@ import type { EntryView } from '../cluster/views.ts'
 const phone = /^[^:/]+\/./
 const isUnreachable = (value: unknown): boolean => value === 'UNKNOWN' || value === 'INVALID' || value === 'UNAVAILABLE'
 
+/** The name of the trunk to a server. A dialplan uses it as the name of a PJSIP endpoint and in lists, so nothing else may be in it. */
+export const endpointOf = (server: string): string => server.replaceAll(/[^\p{L}\p{N}._-]/gu, '_')
+
 /** So many names are in the note. */
 const namesMax = 5
 
 /** A sentence about phones that can be reached on several servers under one name. `entries` are those of one device, or of all. */
-export function sameNumberNote(entries: Iterable<EntryView>): string | undefined {
+export function sameNumberNote(entries: Iterable<EntryView>, members: readonly { readonly name: string }[] = []): string | undefined {
+  // All servers have a trunk to each other one, with its name.
+  const trunks = new Set(members.map(({ name }) => endpointOf(name)))
   const servers = new Map<string, string[]>()
   for (const { key, value, name, counted } of entries) {
-    if (counted && phone.test(key) && !isUnreachable(value)) servers.set(key, [...(servers.get(key) ?? []), name])
+    if (counted && phone.test(key) && !trunks.has(key.slice(key.indexOf('/') + 1)) && !isUnreachable(value))
+      servers.set(key, [...(servers.get(key) ?? []), name])
   }
   const shared = [...servers].filter(([, names]) => names.length > 1)
   if (shared.length === 0) return undefined

@@ -27,3 +27,8 @@ test.each([
 ])('nothing is said if %s', (_, key, value, counted) => {
   expect(sameNumberNote([entry('pbx1', key, 'NOT_INUSE'), entry('pbx2', key, value, counted)])).toBeUndefined()
 })
+
+test('the trunk that two servers have to a third one is no phone', () => {
+  const entries = ['pbx1', 'pbx2'].flatMap((name) => [entry(name, 'PJSIP/pbx3', 'NOT_INUSE'), entry(name, 'PJSIP/100', 'NOT_INUSE')])
+  expect(sameNumberNote(entries, [{ name: 'pbx1' }, { name: 'pbx2' }, { name: 'pbx3' }])).toMatch(/^PJSIP\/100 can be reached/)
+})
