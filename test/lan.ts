@@ -12,9 +12,11 @@ export interface Lifetime {
 /** Hosts on one Ethernet switch: 10.77.0.1, 10.77.0.2 ... with no other address or route. They are removed with their lifetime. */
 export class Lan {
   readonly #switch: string = `lampfield-${randomUUID()}`
+  readonly #addressOf: (number: number) => string
   readonly hosts: string[]
 
   constructor(life: Lifetime, hostCount: number, addressOf = (number: number): string => `10.77.0.${number}/24`) {
+    this.#addressOf = addressOf
     this.hosts = Array.from({ length: hostCount }, (_, index) => `${this.#switch}-${index + 1}`)
     if (!has('root', 'ip')) life.skip?.()
     ip(`netns add ${this.#switch}`)
@@ -29,6 +31,15 @@ export class Lan {
       ip(`-n ${host} link set lo up`)
       ip(`-n ${host} link set eth0 up`)
     }
+  }
+
+  /** Plugs a card of another namespace into the switch, as number 254 and the gateway of all hosts. */
+  addGateway(router: string, card: string): void {
+    const address = this.#addressOf(254)
+    ip(`-n ${this.#switch} link add gateway up master switch type veth peer name ${card} netns ${router}`)
+    ip(`-n ${router} address add ${address} dev ${card}`)
+    ip(`-n ${router} link set ${card} up`)
+    for (const host of this.hosts) ip(`-n ${host} route add default via ${address.split('/')[0]}`)
   }
 
   unplug(host: string): void {
@@ -47,6 +58,15 @@ export class Lan {
   #set(host: string, what: string): void {
     ip(`-n ${this.#switch} link set port${this.hosts.indexOf(host)} ${what}`)
   }
+}
+
+/** Connects IPv4 networks by a router, which passes no multicast. */
+export function route(life: Lifetime, lans: readonly Lan[]): void {
+  const router = `lampfield-${randomUUID()}`
+  ip(`netns add ${router}`)
+  life.onTestFinished(() => ip(`netns delete ${router}`))
+  execFileSync('ip', ['netns', 'exec', router, 'sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward'])
+  for (const [index, lan] of lans.entries()) lan.addGateway(router, `eth${index}`)
 }
 
 /** Docker gives its bridge the same address on every host. */

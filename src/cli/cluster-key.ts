@@ -1,20 +1,22 @@
 /** Makes and reads the file of the cluster key. */
 import { randomBytes } from 'node:crypto'
-import { statSync } from 'node:fs'
-import { readTextFile, unquoted } from '../control/text-file.ts'
+import { readSecretFile, unquoted } from '../control/text-file.ts'
 import { invalid } from '../model/error.ts'
 
 /** The format of libp2p's private networks, which other programs read too. */
 const head = '/key/swarm/psk/1.0.0/\n/base16/\n'
 const keysMax = 8
 
+/** The text of a file with these cluster keys. */
+export const clusterKeyText = (keys: readonly Uint8Array[]): string =>
+  head + keys.map((key) => `${Buffer.from(key).toString('hex')}\n`).join('')
+
 /** The text of a file with a new cluster key. */
-export const newClusterKey = (): string => `${head}${randomBytes(32).toString('hex')}\n`
+export const newClusterKey = (): string => clusterKeyText([randomBytes(32)])
 
 /** The cluster keys of a file, of 32 bytes each. A node connects with the first one, and accepts all. */
 export function readClusterKeys(file: string): readonly Uint8Array[] {
-  const { text } = readTextFile(file, `the cluster key ${file}`)
-  if ((statSync(file).mode & 0o077) !== 0) throw invalid(`other users can read the cluster key in ${file}: run chmod 600 ${file}`)
+  const { text } = readSecretFile(file, 'the cluster key')
   const words = text.split('\n').flatMap((line, index) =>
     unquoted(line.replace(/(^|\s)[#;].*/, ''))
       .split(/\s+/)
@@ -29,5 +31,5 @@ export function readClusterKeys(file: string): readonly Uint8Array[] {
   })
   if (keys.length > 0 && keys.length <= keysMax) return keys
   const reason = keys.length === 0 ? 'has no cluster key' : `has more than ${keysMax} cluster keys`
-  throw invalid(`${file} ${reason}: copy it from another server of the cluster, or make the first one with "lampfield keygen"`)
+  throw invalid(`${file} ${reason}: copy it from another server of the cluster, or make the first one with "lampfield invite"`)
 }

@@ -188,12 +188,14 @@ function checkTogether({ general, hints, asterisk }: Settings, views: readonly S
 /** The commented sample of a configuration file. */
 export function sampleConf(): string {
   const comment = (text: string): string => text.replaceAll(/(.{1,98})(?: |$)/g, '; $1\n')
+  // New servers are closed. The default is that of configurations from before this setting.
+  const lineOf = (key: string, usual: string): string => (key === 'admit' ? 'admit = known' : `;${key} = ${usual}`)
   const head =
     `The configuration of a Lampfield node. It is read from ${systemConfFile}, or from the file that --config names. What is commented out ` +
     'is the default. A setting of [general] is also a flag and an environment variable: key_file, --key-file, LAMPFIELD_KEY_FILE.'
   const sections = Object.keys(table).map((section) => {
     const settings = rows.filter((row) => row.section === section)
-    return `[${section}]\n${settings.map(({ key, help, usual }) => `\n${comment(help)};${key} = ${usual}\n`).join('')}`
+    return `[${section}]\n${settings.map(({ key, help, usual }) => `\n${comment(help)}${lineOf(key, usual)}\n`).join('')}`
   })
   return `${comment(head)}\n${sections.join('\n')}`
 }

@@ -74,7 +74,13 @@ export const table = {
       'FILE',
       'none',
       unless('none', (text, directory) => readClusterKeys(path(text, directory))),
-      'The cluster key, made by "lampfield keygen". Without one, everyone on the network can join and write. To replace a key without downtime, write the old and the new one into the file, and restart the nodes one by one. Then change their order, and restart again. Then remove the old one.',
+      'The file with the cluster key, which "lampfield invite" and "lampfield join" write. Without one, everyone whom admit lets in can join and write. To replace a key without downtime, write the old and the new one into the file, and restart the nodes one by one. Then change their order, and restart again. Then remove the old one.',
+    ),
+    admit: one(
+      'everyone|known',
+      'everyone',
+      word('everyone', 'known'),
+      'Who can connect while there is no cluster key. known lets in loopback, private addresses, servers that are heard by multicast on the own link, those in peer, and the addresses of members. New installations have known.',
     ),
     http: one(
       'HOST:PORT',
@@ -86,7 +92,7 @@ export const table = {
       'FILE',
       'none',
       unless('none', path),
-      'A file with the token that HTTP asks for. Browsers ask for it as a password. Only its owner may have access to the file.',
+      'A file with the token that HTTP asks for. Browsers ask for it as a password. Only its owner and its group may have access to the file.',
     ),
     pageUrl: one(
       'URL',

@@ -91,6 +91,7 @@ class Service {
       peers: general.peer,
       mdns: general.mdns,
       clusterKey: general.keyFile,
+      admit: general.admit,
       heartbeatMs: general.heartbeatMs,
       entriesMax: general.entriesMax,
       log,
@@ -139,7 +140,7 @@ class Service {
     })
     if (control.url !== undefined) log.info(`the page is at ${control.url}`)
     if (!node.keyed)
-      log.warn(`cluster "${node.cluster}" is open: everyone on the network can join and write. Make a key with "lampfield keygen"`)
+      log.warn(`cluster "${node.cluster}" is open: everyone on the network can join and write. Make a key with "lampfield invite"`)
     notifySystemd('READY=1')
     const beatMs = watchdogMs()
     if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1'), beatMs).unref()

@@ -5,6 +5,7 @@ import type { EntityId } from '../model/entity-id.ts'
 import type { Entries, Entry } from '../model/reducer.ts'
 import { copyOf, refusalOf } from '../model/value.ts'
 import { hostOf } from './network/address.ts'
+import { isPrivate } from './network/admission.ts'
 import { pause, type Clock } from './environment.ts'
 import { isComplete, type Description, type Member } from './membership/member.ts'
 import type { NodeStore } from './storage/node-store.ts'
@@ -44,6 +45,8 @@ export class Inspector {
     readonly diagnosis: Pick<Diagnosis, 'reasons'>,
     readonly store: Pick<NodeStore, 'fault'>,
     readonly clock: Clock,
+    /** Whether every host that reaches this node can join. */
+    readonly isOpen: boolean,
   ) {}
 
   members(): MemberView[] {
@@ -163,6 +166,13 @@ export class Inspector {
         `${placeOf(first!)} count, because it started last. Give each server its own entity_id; if a data directory was copied, delete the copy.`,
     }))
     alarms.push(...this.diagnosis.reasons().map((reason) => ({ ...reason, entity: own.entity })))
+    const exposed = this.isOpen ? memberlist.self.description?.addresses.find((address) => !isPrivate(address)) : undefined
+    if (exposed !== undefined) {
+      const sentence =
+        `This server has no cluster key, and listens on the public address ${hostOf(exposed)}: everyone who reaches it can read and change all ` +
+        'states. Give the cluster a key with "lampfield invite", or set admit = known.'
+      alarms.push({ kind: 'open', entity: own.entity, sentence })
+    }
     if (this.store.fault !== undefined) alarms.push({ kind: 'not-kept', entity: own.entity, sentence: this.store.fault })
     for (const member of fullMembers(memberlist.live(), options.entriesMax)) {
       const name = member.feed === own && this.refusedName !== undefined ? `, such as ${this.refusedName}` : ''

@@ -565,7 +565,15 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     })
     const replicator = new Replicator(own, replica, memberlist, detector, network, clock)
     const antiEntropy = new AntiEntropy(replica, replicator, memberlist, network, clock)
-    const inspector = new Inspector(replica, memberlist, antiEntropy, diagnosis, store, clock)
+    const inspector = new Inspector(
+      replica,
+      memberlist,
+      antiEntropy,
+      diagnosis,
+      store,
+      clock,
+      !this.keyed && this.#settings.admit !== 'known',
+    )
     const parts = { store, network, memberlist, detector, dialler, diagnosis, replica, replicator, antiEntropy, inspector }
     return { ...parts, entity: '', incarnation: 0, ending: new AbortController() }
   }
@@ -584,6 +592,11 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       onDiscover: (peer, addresses) => dialler.found(peer, addresses),
       onGreeting: (peer, isAck) => memberlist.hearProbe(peer, isAck),
       onObstacle: (obstacle) => diagnosis.note(obstacle),
+      knownAddresses: () => [
+        ...this.#settings.peers,
+        ...running.store.addresses,
+        ...memberlist.all().flatMap(({ addresses, description }) => [...addresses, ...(description?.addresses ?? [])]),
+      ],
     })
     replicator.isPublishing = true
     this.#maintain(running)

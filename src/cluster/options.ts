@@ -52,6 +52,11 @@ export interface NodeOptions {
    */
   readonly clusterKey?: Uint8Array | readonly Uint8Array[] | undefined
   /**
+   * Who can connect while there is no cluster key. `known`: loopback, private addresses, servers that are heard by multicast on the own link,
+   * `peers`, and the addresses of members. Default `everyone`, with an alarm if this node has a public address.
+   */
+  readonly admit?: 'everyone' | 'known'
+  /**
    * Milliseconds between two heartbeats, from 100 to 60,000. A silent node is dropped within 3 of them, whatever the size of the cluster. One that
    * stands still for 2 of them is not. When many of n nodes fall silent together, it takes up to 2.5 + max(n, 10) / 4. Default 1000.
    */
@@ -108,6 +113,7 @@ export function readOptions(options: NodeOptions): Settings {
   }
   if (!(heartbeatMs >= 100 && heartbeatMs <= 60_000)) throw invalid(`heartbeatMs is ${heartbeatMs}: use 100 to 60000`)
   if (!(Number.isInteger(entriesMax) && entriesMax > 0)) throw invalid(`entriesMax is ${entriesMax}: use a whole number above 0`)
+  if (![undefined, 'everyone', 'known'].includes(options.admit)) throw invalid(`admit is ${options.admit}: use everyone or known`)
   const clusterKeys = clusterKey instanceof Uint8Array ? [clusterKey] : clusterKey
   if (clusterKeys.length > keysMax) throw invalid(`there are ${clusterKeys.length} cluster keys: use at most ${keysMax}`)
   if (clusterKeys.some(({ length }) => length !== 32)) throw invalid('a cluster key has 32 bytes')

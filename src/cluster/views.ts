@@ -154,6 +154,7 @@ export interface AlarmEvent {
     | 'unheard'
     | 'clock-differs'
     | 'value-refused'
+    | 'open'
   readonly entity: EntityId
   readonly sentence: string
   /** Alarms last: each one begins and ends. */

@@ -1,5 +1,5 @@
 /** Reads files that people edit, in the encodings in which editors save them. */
-import { readFileSync } from 'node:fs'
+import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { LampfieldError } from '../model/error.ts'
 
 /** A file that people edit. */
@@ -10,6 +10,9 @@ export interface TextFile {
   readonly legacyLines: ReadonlySet<number>
 }
 
+/** Far above what people write: 100,000 hints take some 5 MB. A wrong path must not fill the memory. */
+const limits = { megabytes: 16, lines: 200_000 }
+
 const reasons: Readonly<Record<string, string>> = {
   ENOENT: 'there is no such file',
   EACCES: 'this user cannot read it',
@@ -19,12 +22,37 @@ const reasons: Readonly<Record<string, string>> = {
 /** Reads a file as editors on any system save it: in UTF-8, UTF-16 or an old code page. Its error says `what` cannot be read. */
 export function readTextFile(path: string, what: string): TextFile {
   try {
-    return decodeText(readFileSync(path))
+    return decodeText(readLimited(path))
   } catch (cause) {
     const { code = '', message } = cause as NodeJS.ErrnoException
     const reason = reasons[code]
     throw new LampfieldError('file-invalid', `${what} cannot be read: ${reason === undefined ? message : `${reason} (${code})`}`, { cause })
   }
+}
+
+/** Reads a file with a secret. Its group may read it, as in a secret that is mounted into a container. */
+export function readSecretFile(path: string, what: string): TextFile {
+  const file = readTextFile(path, `${what} ${path}`)
+  if ((statSync(path).mode & 0o007) === 0) return file
+  throw new LampfieldError('file-invalid', `other users can read ${what} ${path}: run chmod 600 ${path}, or mount it with mode 0440`)
+}
+
+/** The size of a device or a pipe is known only by reading it. */
+function readLimited(path: string): Uint8Array {
+  const bytes = Buffer.allocUnsafeSlow(limits.megabytes * 1e6 + 1)
+  const descriptor = openSync(path, 'r')
+  let length = 0
+  try {
+    for (let count = 1; count > 0 && length < bytes.length; length += count) count = readSync(descriptor, bytes.subarray(length))
+  } finally {
+    closeSync(descriptor)
+  }
+  if (length === bytes.length) throw new Error(`it has more than ${limits.megabytes} MB: see whether the path is right`)
+  const read = bytes.subarray(0, length)
+  const countOf = (end: number): number => read.reduce((count, byte) => count + Number(byte === end), 0)
+  if (Math.max(countOf(0x0a), countOf(0x0d)) > limits.lines)
+    throw new Error(`it has more than ${limits.lines.toLocaleString('en')} lines: see whether the path is right`)
+  return read
 }
 
 /** Every text that was saved with a byte-order mark names its encoding. Without one, an ASCII character in UTF-16 has a zero byte. */

@@ -1,19 +1,17 @@
 /** Reads the token for HTTP. */
-import { statSync } from 'node:fs'
 import { LampfieldError } from '../model/error.ts'
-import { readTextFile, unquoted } from './text-file.ts'
+import { readSecretFile, unquoted } from './text-file.ts'
 
 /** 16 characters of base64 are 96 bits, which cannot be guessed. A longer token would not fit into the head of a request. */
 const tokenPattern = /^[\x21-\x7e]{16,512}$/
 
-/** The token for HTTP in a file that only its owner can read. Throws `file-invalid`. */
+/** The token for HTTP in a file that other users cannot read. Throws `file-invalid`. */
 export function readTokenFile(file: string): string {
   const unusable = (reason: string): LampfieldError => new LampfieldError('file-invalid', `the token file ${file} ${reason}`)
-  const lines = readTextFile(file, `the token file ${file}`)
+  const lines = readSecretFile(file, 'the token file')
     .text.split('\n')
     .map(unquoted)
     .filter((line) => line !== '')
-  if ((statSync(file).mode & 0o077) !== 0) throw unusable('can be read by other users: make it private with chmod 600')
   // A token can begin like a comment.
   const [token = '', ...others] = lines.length === 1 ? lines : lines.filter((line) => !/^[#;]/.test(line))
   if (others.length === 0 && tokenPattern.test(token)) return token

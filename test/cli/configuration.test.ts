@@ -1,8 +1,9 @@
-import { chmodSync, writeFileSync } from 'node:fs'
+import { chmodSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { newClusterKey } from '../../src/cli/cluster-key.ts'
 import { readConfiguration, sampleConf, type Configuration } from '../../src/cli/configuration.ts'
+import { readTokenFile } from '../../src/control/token.ts'
 import { makeDirectory } from '../machine.ts'
 
 const directory = makeDirectory()
@@ -24,9 +25,11 @@ test('a flag wins over the environment, the environment over the file, and the f
   expect(sources).toMatchObject({ cluster: '--cluster', name: 'LAMPFIELD_NAME', log_level: `${conf}:4`, heartbeat_ms: 'default' })
 })
 
-test('the sample shows every setting at its default', () => {
+test('the sample shows every setting at its default, and closes the server', () => {
   const active = sampleConf().replaceAll(/^;(?! )/gm, '')
-  const [sample, none] = [read(active), read('')]
+  const [sample, none] = [read(active), read('[general]\nadmit = known')]
+  expect(read('').settings.general.admit).toBe('everyone')
+  expect(read(sampleConf()).settings.general.admit).toBe('known')
   expect(sample.faults).toEqual([])
   expect(sample.settings).toEqual(none.settings)
   expect(sample.views.filter(({ source }) => source === 'default')).toEqual([])
@@ -108,11 +111,30 @@ test('hints, patterns and paths are read as they are written', () => {
 test('a cluster key that other users can read is refused', () => {
   writeFileSync(join(directory, 'open'), newClusterKey())
   chmodSync(join(directory, 'open'), 0o644)
-  expect(faultsOf('[general]\nkey_file = open')).toEqual([expect.stringMatching(/^:2 other users can read the cluster key in .*chmod 600/)])
+  expect(faultsOf('[general]\nkey_file = open')).toEqual([expect.stringMatching(/^:2 other users can read the cluster key .*chmod 600/)])
 })
 
 test('a variable that is no setting is reported', () => {
   expect(read('', {}, { LAMPFIELD_KEYFILE: 'x' }).warnings).toEqual([
     { source: 'LAMPFIELD_KEYFILE', sentence: 'this is not a setting, and has no effect' },
   ])
+})
+
+test('a key and a token that their group can read are accepted, as in a mounted secret', () => {
+  writeFileSync(join(directory, 'mounted'), 'ab'.repeat(32), { mode: 0o440 })
+  expect(faultsOf('[general]\nkey_file = mounted')).toEqual([])
+  expect(readTokenFile(join(directory, 'mounted'))).toBe('ab'.repeat(32))
+})
+
+test('a file far above what people write is refused by its name, and 100,000 hints are read', () => {
+  const huge = join(directory, 'huge')
+  writeFileSync(huge, '', { mode: 0o600 })
+  truncateSync(huge, 300e6)
+  for (const config of [huge, '/dev/zero'])
+    expect(readConfiguration({ config }, {}).faults).toEqual([{ source: config, sentence: expect.stringContaining('more than 16 MB') }])
+  expect(faultsOf('[general]\nkey_file = huge')).toEqual([expect.stringContaining(`${huge} cannot be read: it has more than 16 MB`)])
+  expect(() => readTokenFile(huge)).toThrow(`${huge} cannot be read: it has more than 16 MB`)
+  expect(faultsOf('x\n'.repeat(200_001))).toEqual([expect.stringContaining('more than 200,000 lines')])
+  const hints = Array.from({ length: 100_000 }, (_, number) => `hint = ${number}@default, PJSIP/${number}&Custom:DND${number}`)
+  expect(read(`[hints]\n${hints.join('\n')}`).settings.hints.hint).toHaveLength(100_000)
 })

@@ -9,6 +9,7 @@ import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
 import { hostOf } from './address.ts'
+import { isPrivate } from './admission.ts'
 import { every, systemClock, type Cancel } from '../environment.ts'
 
 const port = 5353
@@ -22,6 +23,7 @@ const quickTicks = 2
 const usualTicks = 5
 /** Keeps a packet below the usual limit of a network. */
 const addressesMax = 6
+const answeredMax = 1000
 const anyTag = /^_lampfield-[0-9a-f]{8}\._udp\.local$/
 
 interface Card {
@@ -40,7 +42,8 @@ export interface DiscoveryOptions {
   readonly addresses: () => readonly string[]
   /** Whether the user chose the card. Then only hosts on its network are heard. */
   readonly isCardChosen: boolean
-  readonly onPeer: (peer: string, addresses: string[]) => void
+  /** `isOnLink`: the announcement cannot have passed a router. */
+  readonly onPeer: (peer: string, addresses: string[], isOnLink: boolean) => void
   /** A server of another cluster is on the same network. Older ones do not tell the name of their cluster. */
   readonly onStranger: (host: string, cluster: string | undefined) => void
   /** Another program uses the port alone, so this node hears nothing. The others still hear it. */
@@ -50,6 +53,7 @@ export interface DiscoveryOptions {
 export class Discovery {
   readonly #sockets = new Map<Family, Socket>()
   #cancel: Cancel = () => {}
+  readonly #answered = new Set<string>()
   #tickCount = 0
   #cards: readonly Card[] = []
 
@@ -68,10 +72,12 @@ export class Discovery {
   }
 
   async #open(family: Family): Promise<void> {
+    // A socket that is bound to the group gets no unicast, and routers do not forward this group. In IPv6 the sender's address shows the link.
+    const bound = family === 'udp4' && process.platform === 'linux' ? groups.udp4 : undefined
     const bind = (to: number): Promise<Socket> =>
       new Promise((resolve, reject) => {
         const socket = createSocket({ type: family, reuseAddr: true, ipv6Only: family === 'udp6' })
-        socket.once('error', reject).bind(to, () => resolve(socket.off('error', reject)))
+        socket.once('error', reject).bind(to, to === port ? bound : undefined, () => resolve(socket.off('error', reject)))
       })
     try {
       const socket = await bind(port).catch((error: NodeJS.ErrnoException) => {
@@ -79,8 +85,9 @@ export class Discovery {
         this.options.onPortTaken()
         return bind(0)
       })
+      const isGroupOnly = socket.address().address === groups.udp4
       // A card that went away makes errors until the next tick.
-      socket.on('error', () => {}).on('message', (data, { address }) => this.#hear(data, address))
+      socket.on('error', () => {}).on('message', (data, { address }) => this.#hear(data, address, isGroupOnly || address.includes('%')))
       socket.setMulticastTTL(255)
       this.#sockets.set(family, socket)
     } catch {
@@ -134,7 +141,7 @@ export class Discovery {
     }
   }
 
-  #hear(data: Uint8Array, host: string): void {
+  #hear(data: Uint8Array, host: string, isOnLink: boolean): void {
     const { serviceTag, peer, onPeer, onStranger } = this.options
     let packet: dns.DecodedPacket
     try {
@@ -157,7 +164,17 @@ export class Discovery {
     // An announcement comes over IPv4 and over IPv6, with the same addresses. An answer of `@libp2p/mdns` has no cluster, and begins with loopback.
     if (tag !== serviceTag) return onStranger(cluster === undefined || first === undefined ? host : hostOf(first.address), cluster)
     const addresses = found.map(({ address }) => address)
-    if (first !== undefined && first.by !== peer) onPeer(first.by, addresses)
+    if (first === undefined || first.by === peer) return
+    if (isOnLink && !addresses.every(isPrivate)) this.#answer(first.by)
+    onPeer(first.by, addresses, isOnLink)
+  }
+
+  /** A new server with a public address may let this one in only after it has heard it. */
+  #answer(peer: string): void {
+    if (this.#answered.has(peer)) return
+    if (this.#answered.size >= answeredMax) this.#answered.clear()
+    this.#answered.add(peer)
+    for (const [family, socket] of this.#sockets) void this.#announce(family, socket)
   }
 }
 

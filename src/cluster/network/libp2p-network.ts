@@ -2,11 +2,11 @@
  * The network on libp2p and gossipsub. Comments that begin with "Trap" explain what fails in a cluster on a local network without them. They are true
  * for libp2p 3.5.2, gossipsub 17.2.2 and yamux 8.0.3. After an upgrade, look in the library whether they still are, and delete those that are not.
  */
-import { hash } from 'node:crypto'
+import { getCiphers, hash } from 'node:crypto'
 import { connect } from 'node:net'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { gossipsub, TopicValidatorResult, type GossipSub, type Message } from '@chainsafe/libp2p-gossipsub'
-import { noise } from '@chainsafe/libp2p-noise'
+import { noise, pureJsCrypto } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
 import { identify, type Identify } from '@libp2p/identify'
@@ -21,7 +21,8 @@ import { createLibp2p } from 'libp2p'
 import { LampfieldError } from '../../model/error.ts'
 import { hostOf, isLoopback, listenChoices } from './address.ts'
 import { Discovery } from './discovery.ts'
-import type { Log } from '../environment.ts'
+import { Admission, isPrivate } from './admission.ts'
+import { systemClock, type Log } from '../environment.ts'
 import { joinedWrites, rareWindowUpdates } from './fewer-writes.ts'
 import type { Identity } from './identity.ts'
 import type { Network, NetworkHandlers } from './network.ts'
@@ -45,8 +46,9 @@ export interface Libp2pOptions {
   /** Its node keeps its port. */
   readonly dataDirectory?: string
   readonly mdns?: boolean
-  /** Without keys everyone can connect. */
+  /** Without keys, `admit` decides who can connect. */
   readonly clusterKeys: readonly Uint8Array[]
+  readonly admit?: 'everyone' | 'known'
   readonly log: Log
 }
 
@@ -116,7 +118,7 @@ export class Libp2pNetwork implements Network {
       peer: identity.peerId,
       addresses: () => this.addresses(),
       isCardChosen: this.#mdns === undefined,
-      onPeer: (peer, addresses) => handlers.onDiscover(peer, addresses),
+      onPeer: (peer, addresses, isOnLink) => this.#discovered(peer, addresses, isOnLink),
       onStranger: (host, other) => handlers.onObstacle?.({ kind: 'cluster-name', host, cluster: other }),
       onPortTaken: () => {
         log.warn('another program uses UDP port 5353 alone, so this node does not hear others. They hear it.')
@@ -128,12 +130,17 @@ export class Libp2pNetwork implements Network {
 
   async #start(identity: Identity, handlers: NetworkHandlers, listen: readonly string[]): Promise<void> {
     const { clusterKeys, log } = this.options
+    const admission = new Admission(() => handlers.knownAddresses?.() ?? [], systemClock, log)
     const node = await createLibp2p({
       start: false, // Trap: a peer could connect before the listeners below exist.
       privateKey: privateKeyFromRaw(identity.key),
       addresses: { listen: [...listen] },
       transports: [tcp()],
-      connectionEncrypters: [noise()],
+      // Trap: Bun lacks the cipher that noise takes from Node.js for long messages, and the connection then fails without a word.
+      connectionEncrypters: [noise(getCiphers().includes('chacha20-poly1305') ? {} : { crypto: pureJsCrypto })],
+      connectionGater: {
+        denyInboundConnection: async ({ remoteAddr }) => this.#isClosed && !(await admission.admits(remoteAddr.toString())),
+      },
       // Trap: libp2p aborts a stream with 4 MiB of unread data, but the default window grows to 16 MiB.
       streamMuxers: [() => rareWindowUpdates(yamux({ enableKeepAlive: false, streamOptions: { maxStreamWindowSize: 2 * 1024 * 1024 } })())],
       connectionProtector: ({ events }) => {
@@ -312,6 +319,17 @@ export class Libp2pNetwork implements Network {
     return { ...this.#stats }
   }
 
+  /** Whether addresses decide who can connect. */
+  get #isClosed(): boolean {
+    return this.options.admit === 'known' && this.options.clusterKeys.length === 0
+  }
+
+  /** Any host can send an announcement straight to the port of discovery. A closed node that dialled it would let it in. */
+  #discovered(peer: string, addresses: string[], isOnLink: boolean): void {
+    const admitted = this.#isClosed && !isOnLink ? addresses.filter(isPrivate) : addresses
+    if (admitted.length > 0) this.#handlers?.onDiscover(peer, admitted)
+  }
+
   get #running(): Libp2pNode {
     if (this.#node === undefined) throw new LampfieldError('not-running', 'the network is not started')
     return this.#node
@@ -367,7 +385,7 @@ export class Libp2pNetwork implements Network {
       this.#hosts.set(peer, connection.remoteAddr.toString().replace(/\/tcp\/.*/, ''))
       handlers.onConnect(peer)
     })
-    this.#mdns?.addEventListener('peer', ({ detail }) => handlers.onDiscover(detail.id.toString(), reachable(detail.multiaddrs)))
+    this.#mdns?.addEventListener('peer', ({ detail }) => this.#discovered(detail.id.toString(), reachable(detail.multiaddrs), false))
     // The validator alone learns which neighbour delivered a message, and decides whether gossipsub forwards it.
     pubsub.topicValidators.set(this.#topic, (neighbour: PeerId, { data }: Message) => {
       this.#stats.messages_in += 1

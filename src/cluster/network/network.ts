@@ -23,6 +23,8 @@ export interface NetworkHandlers {
   /** A connected peer gave a sign of life: a ping, or the ack of one. */
   onGreeting?(peer: string, isAck: boolean): void
   onObstacle?(obstacle: Obstacle): void
+  /** The multiaddresses of named peers, of members, and of servers that discovery found. A closed node lets these in. */
+  knownAddresses?(): readonly string[]
 }
 
 /** Transport only: it keeps no list of members and does not decide which ones are alive. */

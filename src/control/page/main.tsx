@@ -159,7 +159,7 @@ function Banners({ live: { node, members, connection, heardAt } }: { readonly li
       {node?.keyed === false && (
         <p class="banner" data-tone="warn">
           <b>Open cluster</b> Everyone on the network can join and change states. Give all servers the same key:{' '}
-          <code>lampfield keygen</code>
+          <code>lampfield invite</code>
         </p>
       )}
     </section>
