@@ -1,61 +1,66 @@
-import { appendFile, readFile, rename, writeFile } from 'node:fs/promises'
+/** Names, each with a text, that survive a crash of the node. */
+import type { Files } from './machine.ts'
 
-/** The file is written anew when it has so many lines more than twice the number of keys. */
+/** The file is written anew when it has so many lines more than twice the number of names. */
 const spareLines = 10_000
 
-/**
- * The names of states that the local Asterisk was told. Asterisk keeps them until it restarts, so after a crash the node must know which of
- * them to withdraw. The file has a line `+name` or `-name` for each change.
- */
+export interface JournalOptions {
+  /** Without a path, the names are only in memory. */
+  readonly path: string | undefined
+  readonly files: Files
+  /** Hears that the file cannot be read or written, and with undefined that it was written. */
+  readonly failed: (error: Error | undefined) => void
+}
+
+/** The file has a line `+name`, `+name<tab>text` or `-name` for each change. Neither a name nor a text has control characters. */
 export class Journal {
-  readonly #path: string | undefined
-  readonly #failed: (error: Error) => void
-  readonly #names = new Set<string>()
+  readonly #options: JournalOptions
+  readonly #texts = new Map<string, string>()
   #unwritten: string[] = []
   #lines = 0
   #writing: Promise<void> | undefined
 
-  /** Without a path, the names are only in memory. `failed` hears that the file cannot be read or written. */
-  constructor(path: string | undefined, failed: (error: Error) => void) {
-    this.#path = path
-    this.#failed = failed
+  constructor(options: JournalOptions) {
+    this.#options = options
   }
 
   async load(): Promise<void> {
-    if (this.#path === undefined) return
-    try {
-      const lines = (await readFile(this.#path, 'utf8')).split('\n')
-      // A crash can leave half a line at the end.
-      for (const line of lines.slice(0, -1)) {
-        if (line.startsWith('+')) this.#names.add(line.slice(1))
-        else this.#names.delete(line.slice(1))
-      }
-      this.#lines = lines.length
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') this.#failed(error as Error)
+    const { path, files, failed } = this.#options
+    if (path === undefined) return
+    const lines = ((await files.read(path).catch(failed)) ?? '').split('\n')
+    for (const line of lines.slice(0, -1)) {
+      const [name = '', text = ''] = line.slice(1).split('\t')
+      if (line.startsWith('+')) this.#texts.set(name, text)
+      else this.#texts.delete(name)
     }
+    // A crash can leave half a line at the end. The next write then replaces the file.
+    this.#lines = lines.at(-1) === '' ? lines.length : Number.POSITIVE_INFINITY
   }
 
   get size(): number {
-    return this.#names.size
+    return this.#texts.size
   }
 
   has(name: string): boolean {
-    return this.#names.has(name)
+    return this.#texts.has(name)
   }
 
-  names(): Iterable<string> {
-    return this.#names
+  names(): string[] {
+    return [...this.#texts.keys()]
   }
 
-  add(name: string): void {
-    if (this.#names.has(name)) return
-    this.#names.add(name)
-    this.#write(`+${name}\n`)
+  get(name: string): string | undefined {
+    return this.#texts.get(name)
+  }
+
+  set(name: string, text = ''): void {
+    if (this.#texts.get(name) === text) return
+    this.#texts.set(name, text)
+    this.#write(lineOf([name, text]))
   }
 
   delete(name: string): void {
-    if (this.#names.delete(name)) this.#write(`-${name}\n`)
+    if (this.#texts.delete(name)) this.#write(`-${name}\n`)
   }
 
   /** Resolves when everything is written. */
@@ -64,30 +69,34 @@ export class Journal {
   }
 
   #write(line: string): void {
-    if (this.#path === undefined) return
+    const { path } = this.#options
+    if (path === undefined) return
     this.#unwritten.push(line)
-    this.#writing ??= this.#writeAll(this.#path)
+    this.#writing ??= this.#writeAll(path)
   }
 
   async #writeAll(path: string): Promise<void> {
+    const { files, failed } = this.#options
     try {
       while (this.#unwritten.length > 0) {
         const lines = this.#unwritten
         this.#unwritten = []
         this.#lines += lines.length
-        if (this.#lines < 2 * this.#names.size + spareLines) await appendFile(path, lines.join(''), { mode: 0o600 })
+        if (this.#lines < 2 * this.#texts.size + spareLines) await files.append(path, lines.join(''))
         else {
-          this.#lines = this.#names.size
-          await writeFile(`${path}.new`, [...this.#names].map((name) => `+${name}\n`).join(''), { mode: 0o600 })
-          await rename(`${path}.new`, path)
+          this.#lines = this.#texts.size
+          await files.replace(path, Array.from(this.#texts, lineOf).join(''))
         }
       }
+      failed(undefined)
     } catch (error) {
       // The next write replaces the file.
       this.#lines = Number.POSITIVE_INFINITY
-      this.#failed(error as Error)
+      failed(error as Error)
     } finally {
       this.#writing = undefined
     }
   }
 }
+
+const lineOf = ([name, text]: readonly [string, string]): string => (text === '' ? `+${name}\n` : `+${name}\t${text}\n`)

@@ -1,165 +1,184 @@
+/**
+ * Exchanges mailboxes between Asterisk and the cluster. Asterisk has one place for each mailbox, which it shares with all servers, and the
+ * newest change of all servers belongs there.
+ */
 import type { Clock, Log } from '../cluster/environment.ts'
-import type { Node, SetOptions } from '../cluster/node.ts'
-import type { ChannelRole } from '../model/channel.ts'
-import { LampfieldError } from '../model/error.ts'
+import type { Node } from '../cluster/node.ts'
 import type { MailboxCounts } from '../model/mailbox.ts'
-import { Dump } from './dump.ts'
-import type { Publisher } from './publisher.ts'
+import { ClusterChannel } from './cluster-channel.ts'
+import type { Journal } from './journal.ts'
+import type { Exchange, Link } from './link.ts'
+import { Mirror } from './mirror.ts'
+import { judge, timeOf, type Known, type Report } from './report.ts'
 import type { AsteriskSettings } from './settings.ts'
+import { otherEntity } from './state-message.ts'
 
 /** `voicemail reload` reports all mailboxes within this time. */
 const reloadMs = 250
 
-/**
- * Reports under this entity ID stay in the Asterisk that is told them: it publishes only its own ones again. No network card has an address
- * with this first byte.
- */
-const otherEntity = '03:00:00:00:00:00'
+/** A report that arrives within this time after Asterisk was told a mailbox can be the older of the two. */
+const crossingMs = 5000
+
+const empty = '0/0'
 
 export interface MailboxesOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
   readonly clock: Clock
   readonly log: Log
-  readonly publisher: Publisher
+  readonly link: Link
+  /** Keeps what Asterisk last counted in its own storage. */
+  readonly counted: Journal
 }
 
-/**
- * Exchanges mailboxes between Asterisk and the cluster. Asterisk has one place for each mailbox, which it shares with all servers, and the
- * newest report of all servers belongs there.
- */
-export class Mailboxes {
+export class Mailboxes implements Exchange {
   readonly #options: MailboxesOptions
-  readonly #dump: Dump
-  /** What Asterisk shows, and whether it was told so. */
-  readonly #shown = new Map<string, { readonly counts: MailboxCounts; readonly isTold: boolean }>()
-  /** Mailboxes that were reported a moment ago with the counts that they had. */
-  #unchanged = new Map<string, MailboxCounts>()
+  readonly #cluster: ClusterChannel<'mwi'>
+  readonly #mirror: Mirror
+  /** What Asterisk shows, as far as this is certain, and when it was told so. */
+  readonly #shown = new Map<string, { readonly value: string; readonly toldMs?: number }>()
+  /** Reports of a moment ago with the counts that their mailboxes had. */
+  #unchanged = new Map<string, Report>()
   readonly #listening = new AbortController()
-  #roles: readonly ChannelRole[] | undefined
   #isSettled = false
-  received = 0
 
   constructor(options: MailboxesOptions) {
     this.#options = options
-    this.#dump = new Dump(options.clock)
+    this.#cluster = new ClusterChannel(options.node, 'mwi', options.log)
+    this.#mirror = new Mirror(options.counted)
   }
 
-  // From Asterisk
-
-  /** Asterisk begins to report all its mailboxes. It leaves out those that another server reported last, so none is withdrawn afterwards. */
-  expectDump(isOld: boolean): void {
-    this.#dump.begin(isOld)
-    if (isOld) this.#shown.clear()
+  async load(): Promise<void> {
+    await this.#mirror.load()
   }
-
-  /**
-   * The newest report of a mailbox counts in the cluster. So an old report that Asterisk only repeats must keep its time, or a server that
-   * restarts would switch off the lamps of messages that wait on others.
-   */
-  reported(mailbox: string, counts: MailboxCounts): void {
-    this.received++
-    if (this.#options.settings.mailboxesIn?.test(mailbox) === false) return
-    const isDumped = this.#dump.add(mailbox) !== undefined
-    const before = this.#role?.publish === true ? this.#options.node.own('mwi', mailbox) : undefined
-    this.#shown.set(mailbox, { counts, isTold: false })
-    this.#unchanged.delete(mailbox)
-    if (before !== undefined && isSame(before, counts)) {
-      if (isDumped) this.#tell(mailbox)
-      else this.#addUnchanged(mailbox, counts)
-      return
-    }
-    const isEmpty = counts.newMessages === 0 && counts.oldMessages === 0
-    this.#publish(mailbox, counts, before === undefined && isDumped && isEmpty ? { time: 0 } : {})
-    this.#tell(mailbox)
-  }
-
-  /**
-   * One mailbox with the same counts is news: another server reported a message in between, and it was deleted here. Several at once come
-   * from `voicemail reload`, and are not. One mailbox can have several names, `100@default` and `100@device`.
-   */
-  #addUnchanged(mailbox: string, counts: MailboxCounts): void {
-    this.#unchanged.set(mailbox, counts)
-    if (this.#unchanged.size > 1) return
-    this.#options.clock.after(reloadMs, () => {
-      const mailboxes = this.#unchanged
-      this.#unchanged = new Map()
-      if (this.#listening.signal.aborted) return
-      const kinds = [...mailboxes].map(([name, { newMessages, oldMessages }]) => `${name.split('@')[0]} ${newMessages} ${oldMessages}`)
-      const isOne = new Set(kinds).size === 1
-      for (const [name, same] of mailboxes) {
-        if (isOne) this.#publish(name, same)
-        else this.#tell(name)
-      }
-    })
-  }
-
-  // To Asterisk
 
   /** The node runs. */
   start(): void {
+    const { node } = this.#options
     const { signal } = this.#listening
-    this.#options.node.addEventListener(
-      'change',
-      ({ detail }) => detail.channel === 'mwi' && this.#tell(detail.key, detail.before !== undefined),
-      { signal },
-    )
-  }
-
-  /** Tells Asterisk everything that it was told before, because it may have forgotten it. */
-  tellAll(): void {
-    for (const [mailbox, { isTold }] of this.#shown) if (isTold) this.#shown.delete(mailbox)
-    this.#tellRest()
+    node.addEventListener('change', ({ detail }) => detail.channel === 'mwi' && this.#tell(detail.key, detail.before !== undefined), {
+      signal,
+    })
+    node.addEventListener('entry', ({ detail }) => detail.channel === 'mwi' && this.#noteTime(detail.key), { signal })
   }
 
   /** The node has had time to find the others, so no server has a message that is not known. */
   settle(): void {
     this.#isSettled = true
-    this.#tellRest()
+    this.#tellAll()
   }
 
   stop(): void {
     this.#listening.abort()
   }
 
-  #tellRest(): void {
-    if (this.#role?.subscribe === true) for (const mailbox of this.#options.node.snapshot('mwi').keys()) this.#tell(mailbox)
+  // From Asterisk
+
+  restarted(): void {
+    this.#shown.clear()
   }
 
-  /** Tells Asterisk the newest report if it shows another one. `isChange`: it replaced one that was known. */
+  accepted(): void {
+    for (const [mailbox, { toldMs }] of this.#shown) if (toldMs !== undefined) this.#shown.delete(mailbox)
+    this.#tellAll()
+  }
+
+  /** Asterisk leaves out the mailboxes that another server reported last, so none is withdrawn. */
+  caughtUp(): void {
+    this.#tellAll()
+  }
+
+  /** Messages outlive their server. */
+  lost(): void {
+    this.#unchanged.clear()
+  }
+
+  reported(mailbox: string, report: Report): void {
+    const { mailboxesIn, mailboxStorage = 'auto' } = this.#options.settings
+    if (mailboxesIn?.test(mailbox) === false) return
+    this.#unchanged.delete(mailbox)
+    const isUnchanged = report.link === 'in step' && report.value === this.#known(mailbox).held
+    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.own(mailbox) !== undefined) this.#guess(mailbox, report)
+    else this.#take(mailbox, { ...report, isShared: mailboxStorage !== 'separate' })
+  }
+
+  /**
+   * One mailbox with the same counts suggests shared storage: another server reported a message in between, and it was deleted here. Several at
+   * once come from `voicemail reload`. One mailbox can have several names, `100@default` and `100@device`.
+   */
+  #guess(mailbox: string, report: Report): void {
+    this.#unchanged.set(mailbox, report)
+    if (this.#unchanged.size > 1) return
+    this.#options.clock.after(reloadMs, () => {
+      const reports = this.#unchanged
+      this.#unchanged = new Map()
+      if (this.#listening.signal.aborted) return
+      const isShared = new Set([...reports].map(([name, { value }]) => `${name.split('@')[0]} ${value}`)).size === 1
+      for (const [name, same] of reports) this.#take(name, { ...same, isShared })
+    })
+  }
+
+  #take(mailbox: string, report: Report): void {
+    const { value } = report
+    const counts = countsOf(value)
+    const known = this.#known(mailbox)
+    const isChange = judge(report, known) === 'change'
+    const { toldMs = Number.NEGATIVE_INFINITY } = this.#shown.get(mailbox) ?? {}
+    const mayHaveCrossed =
+      report.link === 'in step' ? this.#options.clock.now() - toldMs < crossingMs : isChange && known.time !== undefined
+    if (mayHaveCrossed) this.#shown.delete(mailbox)
+    else this.#shown.set(mailbox, { value })
+    this.#mirror.update(mailbox, { held: value })
+    // A message that waits on this server alone must be seen, whenever it came. A new server without one switches off no lamp of others.
+    const waitsHere = counts.newMessages > 0 && this.#options.settings.mailboxStorage !== 'shared'
+    const isNow = isChange && (waitsHere || report.link === 'in step')
+    const isSaid = value === known.held && value === textOf(this.#cluster.get(mailbox))
+    if (isNow && !isSaid) this.#cluster.publish(mailbox, counts)
+    else if (isChange && !isNow && known.time !== undefined) this.#cluster.publish(mailbox, counts, { time: timeOf(report, known) })
+    else if (this.#cluster.own(mailbox) === undefined) this.#cluster.publish(mailbox, counts, { time: 0 })
+    this.#tell(mailbox)
+  }
+
+  /** A mailbox that is new or was withdrawn counts as empty. Earlier releases kept nothing but the entry. */
+  #known(mailbox: string): Known {
+    const own = textOf(this.#cluster.own(mailbox))
+    const known = this.#mirror.get(mailbox)
+    if (known.held === undefined)
+      return { ...known, held: own ?? empty, time: own === undefined ? undefined : this.#cluster.timeOf(mailbox) }
+    return this.#cluster.isUnset(mailbox) ? { told: [], held: empty } : known
+  }
+
+  // To Asterisk
+
+  #tellAll(): void {
+    for (const mailbox of this.#cluster.keys()) this.#tell(mailbox)
+  }
+
+  /** Tells Asterisk the newest counts if it shows others. `isChange`: they replaced some that were known. */
   #tell(mailbox: string, isChange = false): void {
-    const { node, settings, publisher } = this.#options
-    if (this.#role?.subscribe !== true || !publisher.isOpen) return
+    const { settings, link, clock } = this.#options
+    if (link.state !== 'in step') return
+    this.#noteTime(mailbox)
     if (settings.mode !== 'bridge' || settings.mailboxesOut?.test(mailbox) === false) return
-    const counts = node.get('mwi', mailbox) ?? (isChange ? { newMessages: 0, oldMessages: 0 } : undefined)
-    const shown = this.#shown.get(mailbox)
-    if (counts === undefined || (shown !== undefined && isSame(shown.counts, counts))) return
+    const value = textOf(this.#cluster.get(mailbox)) ?? (isChange ? empty : undefined)
+    if (value === undefined || value === this.#shown.get(mailbox)?.value) return
+    const { newMessages, oldMessages } = countsOf(value)
     // A server that is not found yet can have a newer report of a message that waits.
-    if (counts.newMessages === 0 && !isChange && !this.#isSettled) return
-    const told = { counts, isTold: true }
-    this.#shown.set(mailbox, told)
-    const { oldMessages, newMessages } = counts
-    const message = { type: 'mailboxstate', uniqueid: mailbox, old: oldMessages, new: newMessages, eid: otherEntity } as const
-    publisher.publish(mailbox, message, () => {
-      if (this.#shown.get(mailbox) === told) return
-      // Asterisk reported a value in the meantime, which this one may have replaced.
-      this.#shown.delete(mailbox)
-      this.#tell(mailbox)
-    })
+    if (newMessages === 0 && !isChange && !this.#isSettled) return
+    this.#shown.set(mailbox, { value, toldMs: clock.now() })
+    link.publisher.publish(mailbox, { type: 'mailboxstate', uniqueid: mailbox, old: oldMessages, new: newMessages, eid: otherEntity })
   }
 
-  get #role(): ChannelRole | undefined {
-    this.#roles ??= this.#options.node.channels()
-    return this.#roles.find(({ channel }) => channel === 'mwi')
-  }
-
-  #publish(mailbox: string, counts: MailboxCounts, options?: SetOptions): void {
-    const { node, log } = this.#options
-    node.set('mwi', mailbox, counts, options).catch((error: unknown) => {
-      if (!(error instanceof LampfieldError)) throw error
-      log.debug(`asterisk: ${error.message}`)
-    })
+  /** Whatever Asterisk counts from now on is newer than the present entry. */
+  #noteTime(mailbox: string): void {
+    if (this.#options.link.state !== 'in step' || this.#mirror.get(mailbox).held === undefined) return
+    this.#mirror.update(mailbox, { time: this.#cluster.timeOf(mailbox) })
   }
 }
 
-const isSame = (a: MailboxCounts, b: MailboxCounts): boolean => a.newMessages === b.newMessages && a.oldMessages === b.oldMessages
+const textOf = (counts: MailboxCounts | undefined): string | undefined => counts && `${counts.newMessages}/${counts.oldMessages}`
+
+function countsOf(text: string): MailboxCounts {
+  const [newMessages = 0, oldMessages = 0] = text.split('/').map(Number)
+  return { newMessages, oldMessages }
+}

@@ -1,8 +1,7 @@
 import { randomUUID } from 'node:crypto'
-import { createSocket, type Socket } from 'node:dgram'
-import { isIPv6 } from 'node:net'
 import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { LampfieldError } from '../model/error.ts'
+import type { Udp, UdpSocket } from './machine.ts'
 import { addressText, type Address } from './settings.ts'
 import { formatResponse, formatSip, headerOf, parseSip, type SipHeaders, type SipRequest, type SipResponse } from './sip.ts'
 
@@ -24,6 +23,7 @@ export interface SipSocketOptions {
   readonly listen: Address
   /** The local Asterisk, as it is configured. Datagrams from other hosts are dropped unread. */
   readonly peer: Address
+  readonly udp: Udp
   readonly clock: Clock
   readonly log: Log
   /** Asterisk sent a message. */
@@ -54,7 +54,7 @@ export class SipSocket {
   readonly #unread = new Set<Answer>()
   #cancelUnread: Cancel = () => {}
   readonly #run = randomUUID()
-  #socket: Socket | undefined
+  #socket: UdpSocket | undefined
   #requests = 0
   /** Datagrams from other hosts. */
   refused = 0
@@ -75,20 +75,23 @@ export class SipSocket {
   }
 
   async open(): Promise<void> {
-    const { listen, log } = this.#options
-    const family = isIPv6(listen.host) ? 6 : 4
-    // Without this option Node.js looks up even an IP address, and sends later than it is told to.
-    const socket = createSocket({ type: `udp${family}`, lookup: (host, _options, found) => found(null, host, family) })
-    await new Promise<void>((resolve, reject) => {
-      socket.once('error', (cause) => {
-        const text = `cannot receive SIP at ${addressText(listen)}: ${cause.message}. Choose another address with sip_listen in [asterisk]`
-        reject(new LampfieldError('address-unusable', text, { cause }))
-      })
-      socket.bind(listen.port, listen.host, resolve)
-    })
-    socket.removeAllListeners('error').on('error', (error) => log.debug(`asterisk: ${error.message}`))
-    socket.on('message', (data, { address, port }) => this.#receive(data, address, port))
-    this.#socket = socket
+    const { listen, udp, log } = this.#options
+    try {
+      this.#socket = await udp.bind(
+        listen,
+        (data, from) => this.#receive(data, from),
+        ({ message }) => log.debug(`asterisk: ${message}`),
+      )
+    } catch (cause) {
+      const text = `cannot receive SIP at ${addressText(listen)}: ${(cause as Error).message}. Choose another address with sip_listen in [asterisk]`
+      throw new LampfieldError('address-unusable', text, { cause })
+    }
+  }
+
+  /** Whether nothing receives at the address of Asterisk. */
+  isPeerClosed(): Promise<boolean> {
+    const { listen, udp } = this.#options
+    return udp.isClosed(listen.host, this.peer)
   }
 
   close(): void {
@@ -110,7 +113,7 @@ export class SipSocket {
     const pending: Pending = {
       answered,
       send: (nextPauseMs) => {
-        this.#socket?.send(text, this.peer.port, this.peer.host)
+        this.#socket?.send(text, this.peer)
         pending.cancelPause()
         pending.cancelPause = clock.after(nextPauseMs, () => pending.send(pauseMs))
       },
@@ -124,7 +127,7 @@ export class SipSocket {
     }
   }
 
-  #receive(data: Buffer, host: string, port: number): void {
+  #receive(data: Buffer, { host, port }: Address): void {
     const { listen, peer, heard, serve } = this.#options
     // An Asterisk that is bound to all addresses sends from the address that it sends to.
     if (host !== peer.host && host !== listen.host) {
@@ -147,7 +150,7 @@ export class SipSocket {
     if (!begins) this.#isRead()
     const { status, headers } = this.#read(() => serve(message)) ?? { status: 400, headers: [] }
     const text = formatResponse(message, status, headers, host, port)
-    const answer: Answer = { via, send: () => this.#socket?.send(text, port, host) }
+    const answer: Answer = { via, send: () => this.#socket?.send(text, { host, port }) }
     this.#answers.delete(callId)
     this.#answers.set(callId, answer)
     if (this.#answers.size > answersMax) this.#answers.delete(this.#answers.keys().next().value!)

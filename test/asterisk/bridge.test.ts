@@ -178,7 +178,7 @@ test.concurrent('the first server of a cluster sees at once that its Asterisk re
     await restart(403, publishes)
     await until(isRefused)
     await during(6000, isRefused)
-    expect(a.bridge.status().problems[0]).toContain('another "identify" section of pjsip.conf matches 127.0.0.1')
+    expect(a.bridge.status().problems[0]).toContain('run "lampfield asterisk setup"')
     await restart(undefined)
     await until(() => a.bridge.status().problems.length === 0)
   }

@@ -1,108 +1,165 @@
-import { createSocket, type Socket } from 'node:dgram'
-import { once } from 'node:events'
+/** An Asterisk for tests, which does what the real one was seen to do with res_pjsip_publish_asterisk and the dialplan of the setup. */
+import { systemUdp, type Udp, type UdpSocket } from '../../src/asterisk/machine.ts'
+import { systemClock, type Cancel, type Clock } from '../../src/cluster/environment.ts'
 import { combineDeviceStates, type DeviceState } from '../../src/model/device-state.ts'
 import { freePort } from '../machine.ts'
 
 const packages = ['asterisk-devicestate', 'asterisk-mwi'] as const
 type Package = (typeof packages)[number]
 type Body = Readonly<Record<string, unknown>>
+type Header = (name: string) => string | undefined
 
-/** One outbound-publish: a request at a time, all others wait. */
+/** One outbound-publish: a request at a time, and all others wait, without a limit. */
 interface Outbound {
   readonly queue: Body[]
-  sending: { readonly text: string; readonly branch: string; readonly timer: NodeJS.Timeout } | undefined
-  tag: string | undefined
+  sending?: { readonly branch: string; cancel: Cancel } | undefined
+  tag?: string | undefined
 }
 
-interface Mailbox {
+export interface Counts {
   readonly old: number
   readonly new: number
-  readonly eid: string
 }
 
+export interface ScriptedOptions {
+  /** 16 reports a state that is set again, and 22 does not. */
+  readonly version?: 16 | 22
+  /** Several servers can have the same one. */
+  readonly spool?: Map<string, Counts>
+  readonly port?: number
+  readonly udp?: Udp
+  readonly clock?: Clock
+}
+
+/** Timers T1, T2 and F of RFC 3261. */
+const timers = { firstMs: 500, longestMs: 4000, giveUpMs: 32_000 }
+
+const isCustom = (device: string): boolean => device.startsWith('Custom:')
+
 /**
- * A UDP peer that publishes and accepts states as Asterisk's res_pjsip_publish_asterisk does: tags are numbers from one counter that begins
- * at 0, requests are ignored while it starts, `refresh` is answered with all own states, and the last report of a mailbox replaces all others.
+ * Tags are numbers from one counter that begins at 0. It reads nothing while it starts, not even answers. `refresh` is answered with all own
+ * states, behind all that waits. The last report of a mailbox replaces all others.
  */
 export class ScriptedAsterisk {
   readonly eid: string
-  /** Own device states. They outlive `restart`, as `Custom:` states in Asterisk's database do. */
+  /** Own device states. While it does not run: those that it will start with. */
   readonly own = new Map<string, DeviceState>()
   /** Own mailboxes, as in the voicemail spool. */
-  readonly spool = new Map<string, { readonly old: number; readonly new: number }>()
+  readonly spool: Map<string, Counts>
+  /** Asterisk's database, by `family/key`. */
+  readonly database = new Map<string, string>()
   /** States of other servers, by `eid device`. */
   readonly told = new Map<string, DeviceState>()
-  readonly mailboxes = new Map<string, Mailbox>()
-  /** All states and mailboxes that it was told, in order, as text. */
+  readonly mailboxes = new Map<string, Counts & { readonly eid: string }>()
+  /** All states and mailboxes that it was told, in order, as text. The marks of the node are left out, since no phone shows them. */
   readonly heard: string[] = []
-  /** By the `Via` header of the request. */
-  readonly #answers = new Map<string, string>()
   /** How often it was asked for all states of each package. */
   readonly refreshes = { 'asterisk-devicestate': 0, 'asterisk-mwi': 0 }
   /** Answers each PUBLISH with this status, and reports nothing when it starts, as an Asterisk without the configuration does. */
   status: number | undefined
-  #socket: Socket | undefined
-  #tags = new Map<string, Package>()
+  /** As `@device_state_filter` and `@mailbox_state_filter`. */
+  filter = /./
+  /** An overloaded Asterisk ignores UDP. */
+  isOverloaded = false
+  /** The `Custom:` states in its database: those that it has set itself, and not those that it was told. */
+  readonly #stored = new Map<string, DeviceState>()
+  /** By the `Via` header of the request. */
+  readonly #answers = new Map<string, string>()
+  readonly #tags = new Map<string, Package>()
+  readonly #outbound = new Map<Package, Outbound>()
+  readonly #nodePort: number
+  readonly #version: number
+  readonly #udp: Udp
+  readonly #clock: Clock
+  #socket: UdpSocket | undefined
+  #cancelBoot: Cancel = () => {}
   #nextTag = 0
   #branches = 0
-  #outbound = new Map<Package, Outbound>()
   #isBooted = false
-  #port = 0
-  readonly #nodePort: number
+  #port: number
 
-  constructor(eid: string, nodePort: number) {
+  constructor(eid: string, nodePort: number, options: ScriptedOptions = {}) {
     this.eid = eid
     this.#nodePort = nodePort
+    this.spool = options.spool ?? new Map()
+    this.#version = options.version ?? 22
+    this.#port = options.port ?? 0
+    this.#udp = options.udp ?? systemUdp
+    this.#clock = options.clock ?? systemClock
   }
 
   get port(): number {
     return this.#port
   }
 
-  /** Starts the process. It publishes at once, and reads requests after `bootMs`. */
+  get isRunning(): boolean {
+    return this.#socket !== undefined
+  }
+
+  get isBooted(): boolean {
+    return this.#isBooted
+  }
+
+  /** Reports that the node has not answered. */
+  get backlog(): number {
+    return [...this.#outbound.values()].reduce((sum, { queue, sending }) => sum + queue.length + Number(sending !== undefined), 0)
+  }
+
+  /** Starts the process. It publishes at once, and reads after `bootMs`. */
   async start(bootMs = 0): Promise<void> {
     this.#port ||= await freePort()
-    this.#socket = createSocket('udp4')
-    this.#socket.on('message', (data) => this.#receive(data.toString()))
-    this.#socket.bind(this.#port, '127.0.0.1')
-    await once(this.#socket, 'listening')
-    for (const name of packages) this.#outbound.set(name, { queue: [], sending: undefined, tag: undefined })
-    setTimeout(() => (this.#isBooted = true), bootMs)
+    const address = { host: '127.0.0.1', port: this.#port }
+    this.#socket = await this.#udp.bind(
+      address,
+      (data) => this.#receive(data.toString()),
+      () => {},
+    )
+    for (const name of packages) this.#outbound.set(name, { queue: [] })
+    for (const [device, state] of this.own) if (isCustom(device)) this.#stored.set(device, state)
+    this.#cancelBoot = this.#clock.after(bootMs, () => (this.#isBooted = true))
     if (this.status !== undefined) return
-    for (const [device, state] of this.own) this.#publishDevice(device, state)
+    // In the order of its modules.
+    for (const [device, state] of this.own) if (!isCustom(device)) this.#publishDevice(device, state)
     this.reload()
-    for (const mailbox of this.spool.keys()) this.#publishMailbox(mailbox)
+    for (const [device, state] of this.#stored) this.#publishDevice(device, state)
+    this.reloadVoicemail()
   }
 
   /** Ends the process. Only its database and its spool remain. */
   kill(): void {
     this.#socket?.close()
     this.#socket = undefined
-    this.#isBooted = false
-    for (const { sending } of this.#outbound.values()) clearTimeout(sending?.timer)
-    this.#outbound.clear()
-    this.#tags.clear()
-    this.#answers.clear()
+    this.#cancelBoot()
+    this.#isBooted = this.isOverloaded = false
+    for (const { sending } of this.#outbound.values()) sending?.cancel()
+    for (const each of [this.#outbound, this.#tags, this.#answers, this.told, this.mailboxes]) each.clear()
     this.#nextTag = 0
-    this.told.clear()
-    this.mailboxes.clear()
+    for (const device of this.own.keys()) if (isCustom(device)) this.own.delete(device)
+    for (const [device, state] of this.#stored) this.own.set(device, state)
   }
 
-  /** `core reload` after its configuration was changed. */
+  /** `core reload` */
   reload(): void {
     for (const name of packages) this.#publish(name, { type: 'refresh' })
   }
 
   /** `voicemail reload` */
   reloadVoicemail(): void {
-    for (const mailbox of this.spool.keys()) this.#publishMailbox(mailbox)
+    for (const [mailbox, counts] of this.spool) this.#publishMailbox(mailbox, counts)
   }
 
-  /** `devstate change` */
+  /** `pollmailboxes=yes` from Asterisk 17 on: it reports each mailbox whose spool differs from what it shows. */
+  poll(): void {
+    for (const [mailbox, counts] of this.spool) {
+      const shown = this.mailboxes.get(mailbox)
+      if (shown?.new !== counts.new || shown.old !== counts.old) this.#publishMailbox(mailbox, counts)
+    }
+  }
+
+  /** `devstate change`, or a phone. */
   set(device: string, state: DeviceState): void {
-    if (this.own.get(device) === state) return
-    this.own.set(device, state)
-    this.#publishDevice(device, state)
+    if (isCustom(device)) this.#stored.set(device, state)
+    this.#setOwn(device, state)
   }
 
   /** An event that Asterisk does not keep. */
@@ -113,7 +170,7 @@ export class ScriptedAsterisk {
   /** A message arrives, or is read or deleted. */
   setMailbox(mailbox: string, fresh: number, old = 0): void {
     this.spool.set(mailbox, { old, new: fresh })
-    this.#publishMailbox(mailbox)
+    this.#publishMailbox(mailbox, { old, new: fresh })
   }
 
   /** What a hint on the device shows. */
@@ -127,19 +184,24 @@ export class ScriptedAsterisk {
     return (this.mailboxes.get(mailbox)?.new ?? 0) > 0
   }
 
+  #setOwn(device: string, state: DeviceState): void {
+    if (this.#version > 16 && (this.own.get(device) ?? 'UNKNOWN') === state) return
+    this.own.set(device, state)
+    this.#publishDevice(device, state)
+  }
+
   #publishDevice(device: string, state: DeviceState): void {
     this.#publish('asterisk-devicestate', { type: 'devicestate', device, state, cachable: 1 })
   }
 
-  #publishMailbox(mailbox: string): void {
-    const counts = this.spool.get(mailbox)!
-    this.mailboxes.set(mailbox, { ...counts, eid: this.eid })
-    this.#publish('asterisk-mwi', { type: 'mailboxstate', uniqueid: mailbox, ...counts })
+  #publishMailbox(mailbox: string, { old, new: fresh }: Counts): void {
+    this.mailboxes.set(mailbox, { old, new: fresh, eid: this.eid })
+    this.#publish('asterisk-mwi', { type: 'mailboxstate', uniqueid: mailbox, old, new: fresh })
   }
 
   #publish(name: Package, body: Body): void {
     const outbound = this.#outbound.get(name)
-    if (outbound === undefined) return
+    if (outbound === undefined || (body['type'] !== 'refresh' && !this.filter.test(String(body['device'] ?? body['uniqueid'])))) return
     outbound.queue.push({ ...body, eid: this.eid })
     this.#sendNext(name, outbound)
   }
@@ -147,31 +209,54 @@ export class ScriptedAsterisk {
   #sendNext(name: Package, outbound: Outbound): void {
     const next = outbound.sending === undefined ? outbound.queue.shift() : undefined
     if (next === undefined) return
-    const body = JSON.stringify(next)
-    const branch = `z9hG4bKPj${++this.#branches}`
     const tag = outbound.tag === undefined ? '' : `SIP-If-Match: ${outbound.tag}\r\n`
-    const text =
-      `PUBLISH sip:lampfield@127.0.0.1:${this.#nodePort} SIP/2.0\r\nVia: SIP/2.0/UDP 127.0.0.1:${this.#port};rport;branch=${branch}\r\n` +
-      `From: <sip:lampfield@127.0.0.1>;tag=a\r\nTo: <sip:lampfield@127.0.0.1>\r\nCall-ID: ${name}\r\nCSeq: ${this.#branches} PUBLISH\r\n` +
-      `Event: ${name}\r\n${tag}Expires: 60\r\nMax-Forwards: 70\r\nContent-Type: application/json\r\nContent-Length:  ${Buffer.byteLength(body)}\r\n\r\n${body}`
-    const timer = setInterval(() => this.#send(text), 500)
-    outbound.sending = { text, branch, timer }
-    this.#send(text)
+    const text = this.#request(
+      'PUBLISH',
+      name,
+      `Event: ${name}\r\n${tag}Expires: 60\r\nContent-Type: application/json\r\n`,
+      JSON.stringify(next),
+    )
+    const sending = (outbound.sending = { branch: `z9hG4bKPj${this.#branches}`, cancel: () => {} })
+    const endMs = this.#clock.now() + timers.giveUpMs
+    const send = (pauseMs: number): void => {
+      if (this.#clock.now() < endMs) {
+        this.#send(text)
+        sending.cancel = this.#clock.after(pauseMs, () => send(Math.min(2 * pauseMs, timers.longestMs)))
+        return
+      }
+      // This message is lost.
+      outbound.sending = undefined
+      this.#sendNext(name, outbound)
+    }
+    send(timers.firstMs)
+  }
+
+  #request(method: string, callId: string, headers: string, body: string): string {
+    const branch = `z9hG4bKPj${++this.#branches}`
+    return (
+      `${method} sip:lampfield@127.0.0.1:${this.#nodePort} SIP/2.0\r\nVia: SIP/2.0/UDP 127.0.0.1:${this.#port};rport;branch=${branch}\r\n` +
+      `From: <sip:lampfield@127.0.0.1>;tag=a\r\nTo: <sip:lampfield@127.0.0.1>\r\nCall-ID: ${callId}\r\nCSeq: ${this.#branches} ${method}\r\n` +
+      `${headers}Max-Forwards: 70\r\nContent-Length:  ${Buffer.byteLength(body)}\r\n\r\n${body}`
+    )
   }
 
   #send(text: string): void {
-    this.#socket?.send(text, this.#nodePort, '127.0.0.1')
+    this.#socket?.send(text, { host: '127.0.0.1', port: this.#nodePort })
   }
 
   #receive(text: string): void {
+    if (!this.#isBooted || this.isOverloaded) return
     if (text.startsWith('SIP/2.0')) return this.#answered(text)
-    if (!this.#isBooted) return
-    const header = (name: string): string | undefined => new RegExp(`^${name}: *(.*)\r$`, 'im').exec(text)?.[1]
+    const header: Header = (name) => new RegExp(`^${name}: *(.*)\r$`, 'im').exec(text)?.[1]
     // A repeated request gets the same answer and has no other effect.
-    const request = header('Via') ?? ''
+    const request = header('Via')
+    if (request === undefined) return
     const known = this.#answers.get(request)
     if (known !== undefined) return this.#send(known)
-    const [status, etag] = text.startsWith('PUBLISH') ? this.#accept(text, header) : [200, undefined]
+    const body = text.slice(text.indexOf('\r\n\r\n') + 4)
+    const [, method, extension = ''] = /^(\w+) sip:([^@]*)/.exec(text) ?? []
+    const [status, etag] =
+      this.status !== undefined ? [this.status] : method === 'PUBLISH' ? this.#accept(body, header) : [this.#dial(extension, body)]
     const copied = ['Via', 'From', 'To', 'Call-ID', 'CSeq'].map((name) => `${name}: ${header(name)}\r\n`).join('')
     const tag = etag === undefined ? '' : `SIP-ETag: ${etag}\r\n`
     const answer = `SIP/2.0 ${status} Scripted\r\n${copied}${tag}Content-Length:  0\r\n\r\n`
@@ -182,40 +267,48 @@ export class ScriptedAsterisk {
   #answered(text: string): void {
     for (const [name, outbound] of this.#outbound) {
       if (outbound.sending === undefined || !text.includes(`branch=${outbound.sending.branch}\r`)) continue
-      clearInterval(outbound.sending.timer)
+      outbound.sending.cancel()
       outbound.sending = undefined
       outbound.tag = /^sip-etag: *(.*)\r$/im.exec(text)?.[1]
       this.#sendNext(name, outbound)
     }
   }
 
-  #accept(text: string, header: (name: string) => string | undefined): readonly [status: number, etag?: string] {
-    if (this.status !== undefined) return [this.status]
+  /** The dialplan for messages of the node. */
+  #dial(extension: string, body: string): number {
+    if (!/^\d$/.test(extension)) return 404
+    this.database.set(`DAYNIGHT/C${extension}`, body)
+    return 202
+  }
+
+  #accept(body: string, header: Header): readonly [status: number, etag?: string] {
     const name = packages.find((known) => known === header('Event'))
     if (name === undefined) return [489]
     const tag = header('SIP-If-Match')
+    if (tag === undefined && body === '') return [400]
     if (tag !== undefined && this.#tags.get(tag) !== name) return [412]
     if (tag !== undefined) this.#tags.delete(tag)
     const next = String(this.#nextTag++)
     this.#tags.set(next, name)
-    const body = text.slice(text.indexOf('\r\n\r\n') + 4)
     if (body !== '') this.#take(name, JSON.parse(body))
     return [200, next]
   }
 
+  /** Asterisk takes a state with its own entity ID for its own, and publishes it again. */
   #take(name: Package, body: any): void {
+    const isOwn = body.eid === this.eid
     if (body.type === 'refresh') {
       this.refreshes[name]++
       if (name === 'asterisk-devicestate') for (const [device, state] of this.own) this.#publishDevice(device, state)
-      else for (const [mailbox, { eid }] of this.mailboxes) if (eid === this.eid) this.#publishMailbox(mailbox)
-    } else if (body.type === 'devicestate') {
+      else for (const [mailbox, counts] of this.mailboxes) if (counts.eid === this.eid) this.#publishMailbox(mailbox, counts)
+    } else if (body.type === 'mailboxstate') {
+      if (!body.uniqueid.startsWith('lampfield-mark')) this.heard.push(`${body.uniqueid} ${body.new}/${body.old}`)
+      if (isOwn) this.#publishMailbox(body.uniqueid, body)
+      else this.mailboxes.set(body.uniqueid, { old: body.old, new: body.new, eid: body.eid })
+    } else if (body.cachable === 1) {
       this.heard.push(`${body.device} ${body.state}`)
-      // Asterisk takes such a state for its own, and publishes it again.
-      if (body.eid === this.eid) this.set(body.device, body.state)
+      if (isOwn) this.#setOwn(body.device, body.state)
       else this.told.set(`${body.eid} ${body.device}`, body.state)
-    } else {
-      this.heard.push(`${body.uniqueid} ${body.new}/${body.old}`)
-      this.mailboxes.set(body.uniqueid, { old: body.old, new: body.new, eid: body.eid })
-    }
+    } else if (isOwn) this.pass(body.device, body.state)
   }
 }

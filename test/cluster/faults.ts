@@ -12,7 +12,7 @@ interface Fault {
   /** What is wrong then, and the invariant that does not hold. */
   readonly name: string
   readonly invariant: number
-  /** Occurs once in src/cluster, in any format. */
+  /** Occurs once in src/cluster, or for invariant 11 in src/asterisk, in any format. */
   readonly find: string
   readonly replace: string
 }
@@ -168,12 +168,37 @@ const faults: readonly Fault[] = [
     find: 'Math.abs(member.clockOffsetMs) > clockMaxMs',
     replace: 'false',
   },
+  {
+    name: 'the state that a starting Asterisk finds in its database is news',
+    invariant: 11,
+    find: 'value === (held ?? first)',
+    replace: 'value === held',
+  },
+  {
+    name: 'the calls that a node has missed ring again',
+    invariant: 11,
+    find: 'else this.#merge(key, value)',
+    replace: "else (this.#merge(key, value), key.startsWith('PJSIP/') && this.#exchange?.reported(key, { value, link: 'in step' }))",
+  },
+  {
+    name: 'the poll of an empty spool is news',
+    invariant: 11,
+    find: "isShared: mailboxStorage !== 'separate'",
+    replace: 'isShared: true',
+  },
+  {
+    name: 'the echo of a switch is news',
+    invariant: 11,
+    find: 'told.includes(value)',
+    replace: 'false',
+  },
 ]
 
 const histories = 100
 
 /** Builds the simulator from sources with this fault, and returns what it reports. */
-async function plant({ find, replace }: Fault): Promise<string> {
+async function plant({ invariant, find, replace }: Fault): Promise<string> {
+  const room = invariant === 11 ? 'asterisk' : 'cluster'
   // Between two words or signs there can be any space, and a comma before the end of a list.
   const parts = (find.match(/\w+|[^\s\w]/g) ?? []).map((part) => (part === ')' ? ',?\\s*\\)' : part.replace(/\W/, '\\$&')))
   const pattern = new RegExp(parts.join('\\s*'), 'g')
@@ -186,10 +211,10 @@ async function plant({ find, replace }: Fault): Promise<string> {
     })
     return { contents, loader: 'ts' }
   }
-  const program = await bundle('test/cluster/simulate.ts', [
-    { name: 'fault', setup: (bundler) => bundler.onLoad({ filter: /src\/cluster\/.*\.ts$/ }, edit) },
+  const program = await bundle(`test/${room}/simulate.ts`, [
+    { name: 'fault', setup: (bundler) => bundler.onLoad({ filter: new RegExp(`src/${room}/.*\\.ts$`) }, edit) },
   ])
-  if (count !== 1) throw new Error(`src/cluster contains this ${count} times, in place of once: ${find}`)
+  if (count !== 1) throw new Error(`src/${room} contains this ${count} times, in place of once: ${find}`)
   const run = promisify(execFile)(process.execPath, [program, `${histories}`, '--first'])
   return run.then(
     ({ stdout }) => stdout,
