@@ -157,7 +157,12 @@ export class Bridge {
       this.#devices.settle()
       this.#mailboxes.settle()
     }
-    this.#timers = [every(this.#clock, tickMs, () => void this.#tick()), this.#clock.after(settleMs, settle)]
+    const retry = (): void => Object.values(this.#journals).forEach((journal) => journal.retry())
+    this.#timers = [
+      every(this.#clock, tickMs, () => void this.#tick()),
+      every(this.#clock, retryMs, retry),
+      this.#clock.after(settleMs, settle),
+    ]
   }
 
   /**

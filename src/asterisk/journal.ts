@@ -63,6 +63,11 @@ export class Journal {
     if (this.#texts.delete(name)) this.#write(`-${name}\n`)
   }
 
+  /** Writes the file if the last attempt failed. */
+  retry(): void {
+    if (this.#lines === Number.POSITIVE_INFINITY) this.#write('')
+  }
+
   /** Resolves when everything is written. */
   async close(): Promise<void> {
     await this.#writing

@@ -5,6 +5,7 @@
 import { join } from 'node:path'
 import { isPersistent, type AnyChannel } from '../../model/channel.ts'
 import type { EntityId } from '../../model/entity-id.ts'
+import { LampfieldError } from '../../model/error.ts'
 import type { Entry } from '../../model/reducer.ts'
 import type { Stored } from '../feed/segment.ts'
 import { openLevelStorage, type Storage } from './storage.ts'
@@ -22,7 +23,7 @@ const addressesMax = 100
 
 export class NodeStore {
   /** Why the disk refused the last value. */
-  fault: string | undefined
+  #refusal: string | undefined
   readonly #storage: Storage | undefined
   readonly #saved: ReadonlyMap<string, unknown>
   /** The names of the entries on disk. */
@@ -44,6 +45,11 @@ export class NodeStore {
       await storage?.close()
       throw error
     }
+  }
+
+  /** What an administrator must know: that the disk refuses values, or has lost some. */
+  get fault(): string | undefined {
+    return this.#refusal ?? this.#storage?.loss
   }
 
   /** Of the last run. */
@@ -88,8 +94,11 @@ export class NodeStore {
     if (isPersistent(channel, key)) void this.#write(`newest/${channel.name}/${key}`, written).catch(() => {})
   }
 
+  /** A node whose disk is full runs from memory. */
   async begin(entity: EntityId, incarnation: number): Promise<void> {
-    await Promise.all([this.#storage?.write('entity', entity), this.#storage?.write('incarnation', incarnation)])
+    await Promise.all([this.#write('entity', entity), this.#write('incarnation', incarnation)]).catch((error: unknown) => {
+      if (!(error instanceof LampfieldError && error.code === 'not-kept')) throw error
+    })
   }
 
   async keepEntity(entity: EntityId): Promise<void> {
@@ -115,7 +124,7 @@ export class NodeStore {
 
   /** Tries again to write what the disk refused. Any value makes the storage do so. */
   retry(incarnation: number): void {
-    if (this.fault !== undefined) void this.#write('incarnation', incarnation).catch(() => {})
+    if (this.#refusal !== undefined) void this.#write('incarnation', incarnation).catch(() => {})
   }
 
   async close(): Promise<void> {
@@ -125,9 +134,9 @@ export class NodeStore {
   async #write(name: string, value: unknown): Promise<void> {
     try {
       await this.#storage?.write(name, value)
-      this.fault = undefined
+      this.#refusal = undefined
     } catch (error) {
-      this.fault = (error as Error).message
+      this.#refusal = (error as Error).message
       throw error
     }
   }

@@ -1,5 +1,6 @@
 /** The port through which a node keeps values over a restart, and its implementation on LevelDB. */
-import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ClassicLevel } from 'classic-level'
 import { LampfieldError } from '../../model/error.ts'
@@ -13,6 +14,8 @@ export interface Storage {
   /** Resolves when the value is on disk; undefined deletes it. A value that was refused is written with the next one. */
   write(name: string, value: unknown): Promise<void>
   close(): Promise<void>
+  /** Says which values were lost before this run, and what to do. */
+  readonly loss?: string | undefined
 }
 
 /**
@@ -59,12 +62,41 @@ async function openStorage(directory: string): Promise<Storage> {
       const sentence = `the store in ${directory} was written by Lampfield ${writer}, which version ${version} does not understand`
       throw new LampfieldError('data-directory-unusable', `${sentence}. It was left as it is: install Lampfield ${writer} again`)
     }
-    const level = await open(directory)
-    if (writer !== version) await writeFormat(join(directory, formatFile))
-    return new LevelStorage(directory, level)
+    const storage = new LevelStorage(directory, writer === version)
+    await storage.open()
+    return storage
   } catch (error) {
     throw explain(directory, error)
   }
+}
+
+/** Reads a store on a full disk. LevelDB writes when it is opened, so it opens a copy. Undefined if no place has room for one. */
+async function readCopy(directory: string): Promise<Map<string, unknown> | undefined> {
+  for (const place of [tmpdir(), '/dev/shm']) {
+    const copy = await mkdtemp(join(place, 'lampfield-')).catch(() => undefined)
+    if (copy === undefined) continue
+    try {
+      await cp(directory, copy, { recursive: true })
+      const level = await open(copy)
+      return new Map(
+        await level
+          .iterator()
+          .all()
+          .finally(() => level.close()),
+      )
+    } catch (error) {
+      if (!isFull(error)) throw error
+    } finally {
+      await rm(copy, { recursive: true, force: true })
+    }
+  }
+  return undefined
+}
+
+/** LevelDB skips damaged parts of its log when it is opened, and says so only in its file LOG. */
+async function skippedBytes(directory: string): Promise<number> {
+  const notes = await readFile(join(directory, 'LOG'), 'utf8').catch(() => '')
+  return [...notes.matchAll(/: dropping (\d+) bytes/g)].reduce((sum, [, bytes]) => sum + Number(bytes), 0)
 }
 
 async function writeFormat(file: string): Promise<void> {
@@ -77,22 +109,38 @@ type Level = ClassicLevel<string, unknown>
 const open = (directory: string): Promise<Level> => openLevel(directory, 'json')
 
 class LevelStorage implements Storage {
-  /** Undefined after a failed write: LevelDB accepts nothing more until it is opened again. */
+  loss: string | undefined
+  /** Undefined while the disk is full, and after a failed write: LevelDB accepts nothing more until it is opened again. */
   #level: Level | undefined
   /** Values that are not on disk yet. */
   #pending = new Map<string, unknown>()
   #writing: Promise<void> | undefined
+  /** Whether its file FORMAT names this version. */
+  #isLabelled: boolean
 
   constructor(
     readonly directory: string,
-    level: Level,
+    isLabelled: boolean,
   ) {
-    this.#level = level
+    this.#isLabelled = isLabelled
+  }
+
+  /** A full disk is no error here. Each write tries again, and says so. */
+  async open(): Promise<void> {
+    try {
+      await this.#opened()
+    } catch (error) {
+      await this.#release()
+      if (!isFull(error)) throw error
+    }
   }
 
   async read(): Promise<ReadonlyMap<string, unknown>> {
     try {
-      return new Map(await this.#level!.iterator().all())
+      const values = this.#level === undefined ? await readCopy(this.directory) : new Map(await this.#level.iterator().all())
+      if (values === undefined)
+        this.loss ??= `${this.directory} could not be read, because the disk was full: make room, and restart the node`
+      return values ?? new Map()
     } catch (error) {
       throw explain(this.directory, error)
     }
@@ -115,21 +163,41 @@ class LevelStorage implements Storage {
     const pending = this.#pending
     this.#pending = new Map()
     try {
-      this.#level ??= await open(this.directory)
+      const level = await this.#opened()
       const batch = [...pending].map(([key, value]) =>
         value === undefined ? ({ type: 'del', key } as const) : ({ type: 'put', key, value } as const),
       )
-      await this.#level.batch(batch, { sync: true })
+      await level.batch(batch, { sync: true })
     } catch (error) {
       this.#pending = new Map([...pending, ...this.#pending])
-      await this.#level?.close().catch(() => {})
-      this.#level = undefined
+      await this.#release()
       throw new LampfieldError('not-kept', `${this.directory} does not accept data (${reasonOf(error).message}): make room on the disk`, {
         cause: error,
       })
     }
   }
+
+  async #opened(): Promise<Level> {
+    if (this.#level !== undefined) return this.#level
+    this.#level = await open(this.directory)
+    const bytes = await skippedBytes(this.directory)
+    if (bytes > 0) {
+      this.loss =
+        `the store in ${this.directory} was damaged, and ${bytes} bytes of its latest changes are lost: check the disk, and set again ` +
+        'the states that programs had set on this server. A restart of the node ends this alarm'
+    }
+    if (!this.#isLabelled) await writeFormat(join(this.directory, formatFile))
+    this.#isLabelled = true
+    return this.#level
+  }
+
+  async #release(): Promise<void> {
+    await this.#level?.close().catch(() => {})
+    this.#level = undefined
+  }
 }
+
+const isFull = (error: unknown): boolean => /no space left|quota exceeded/i.test(reasonOf(error).message)
 
 /** abstract-level wraps the reason in "database failed to open". */
 function reasonOf(error: unknown): NodeJS.ErrnoException {

@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, readdirSync, rmSync, statfsSync, unlinkSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statfsSync, unlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createNode, type Node } from 'lampfield'
@@ -80,4 +80,53 @@ test.runIf(has('root', 'mount'))('a full disk stops no lamp, and the state is wr
     // After a failure the node still uses it.
     execFileSync('umount', ['--lazy', directory])
   }
+})
+
+test.runIf(has('root', 'mount'))('a node starts on a full disk, with its kept states and an alarm', async () => {
+  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
+  try {
+    const first = await start()
+    const { entity } = first
+    await first.set('device_state', 'Custom:kept', 'INUSE')
+    await first.stop()
+    // LevelDB frees some room when it replaces its own notes.
+    rmSync(join(directory, 'store/LOG'))
+    const { bavail, bsize } = statfsSync(directory)
+    writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
+    const node = await start()
+    expect([node.entity, node.get('device_state', 'Custom:kept')]).toEqual([entity, 'INUSE'])
+    expect(node.members()[0]!.alarms).toEqual([expect.stringContaining('make room on the disk')])
+    await expect(node.unset('device_state', 'Custom:kept')).rejects.toMatchObject({ code: 'not-kept' })
+    await expect(node.set('device_state', 'Custom:late', 'BUSY')).rejects.toMatchObject({ code: 'not-kept' })
+    unlinkSync(join(directory, 'filler'))
+    await node.until(() => node.members()[0]!.alarms.length === 0)
+    await node.stop()
+    const next = await start()
+    expect(next.list('device_state')).toEqual([{ key: 'Custom:late', value: 'BUSY' }])
+    await next.stop()
+  } finally {
+    execFileSync('umount', ['--lazy', directory])
+  }
+})
+
+test('a changed bit in the log of the store is an alarm, until the next start', async () => {
+  const first = await start()
+  for (const name of ['a', 'b', 'c']) await first.set('device_state', `Custom:${name}`, 'INUSE')
+  await first.stop()
+  const store = join(directory, 'store')
+  const log = join(
+    store,
+    readdirSync(store).find((file) => file.endsWith('.log'))!,
+  )
+  const bytes = readFileSync(log)
+  bytes[bytes.indexOf('Custom:b')]! ^= 1
+  writeFileSync(log, bytes)
+  const second = await start()
+  expect(second.list('device_state').map(({ key }) => key)).toEqual(['Custom:a'])
+  await second.set('device_state', 'Custom:b', 'INUSE')
+  expect(second.members()[0]!.alarms).toEqual([
+    expect.stringMatching(/store in .* was damaged, and \d+ bytes of its latest changes are lost/),
+  ])
+  await second.stop()
+  expect((await start()).members()[0]!.alarms).toEqual([])
 })
