@@ -169,10 +169,13 @@ export class Mailboxes implements Exchange {
     link.publisher.publish(mailbox, { type: 'mailboxstate', uniqueid: mailbox, old: oldMessages, new: newMessages, eid: otherEntity })
   }
 
-  /** Whatever Asterisk counts from now on is newer than the present entry. */
+  /** Whatever Asterisk counts from now on is newer than the present entry. On shared storage that entry is its own last count too. */
   #noteTime(mailbox: string): void {
-    if (this.#options.link.state !== 'in step' || this.#mirror.get(mailbox).held === undefined) return
-    this.#mirror.update(mailbox, { time: this.#cluster.timeOf(mailbox) })
+    const { link, settings } = this.#options
+    const { held } = this.#mirror.get(mailbox)
+    const counted = settings.mailboxStorage === 'shared' ? (textOf(this.#cluster.get(mailbox)) ?? held) : held
+    if (link.state === 'in step' && counted !== undefined)
+      this.#mirror.update(mailbox, { held: counted, time: this.#cluster.timeOf(mailbox) })
   }
 }
 
