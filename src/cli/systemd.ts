@@ -1,5 +1,5 @@
 /** The unit of the service, and what a node tells systemd. */
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 
@@ -34,7 +34,16 @@ export function watchdogMs(): number | undefined {
   return limit > 0 ? limit / 2000 : undefined
 }
 
-/** A systemd unit that runs this program. */
+/**
+ * Before version 246, `systemd-notify` can end before systemd has seen whose message it was. The message is lost then, and systemd would end a
+ * healthy node. `packaging/postinst` has the same rule.
+ */
+function losesNotifications(): boolean {
+  const [, version] = /^systemd (\d+)/.exec(spawnSync('systemctl', ['--version'], { encoding: 'utf8' }).stdout) ?? []
+  return Number(version) < 246
+}
+
+/** A systemd unit that runs this program on this machine. */
 export function systemdUnit(user: string, config: string | undefined): string {
   // npx starts the program through a link in its cache.
   const program = [process.execPath, realpathSync(process.argv[1] ?? ''), 'start', ...(config === undefined ? [] : ['--config', config])]
@@ -51,7 +60,7 @@ Wants=network-online.target
 StartLimitIntervalSec=0
 
 [Service]
-Type=notify
+${losesNotifications() ? 'Type=simple' : 'Type=notify\nWatchdogSec=30'}
 NotifyAccess=all
 ExecStart=${command}
 # Not every system has a program named kill.
@@ -59,7 +68,6 @@ ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
 User=${user}
 StateDirectory=lampfield
 StateDirectoryMode=0700
-WatchdogSec=30
 Restart=always
 RestartSec=100ms
 # The configuration is wrong.

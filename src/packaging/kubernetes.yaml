@@ -1,0 +1,67 @@
+# Three Asterisk pods, each with a node as its sidecar. ../manual/containers.md says how to make the secret and the config map.
+apiVersion: v1
+kind: Service
+metadata:
+  name: lampfield
+spec:
+  # A headless service: its name has the address of every pod, also of one that is still starting.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: { app: pbx }
+  ports: [{ name: lampfield, port: 4001 }]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: pbx
+spec:
+  replicas: 3
+  # An old pod ends only when a new one has the night mode and the messages.
+  strategy:
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
+  selector:
+    matchLabels: { app: pbx }
+  template:
+    metadata:
+      labels: { app: pbx }
+    spec:
+      securityContext:
+        fsGroup: 4001
+      containers:
+        # Your image. Its pjsip.conf has a UDP transport on port 5060, and the line: #include lampfield/pjsip.conf
+        - name: asterisk
+          image: asterisk
+          volumeMounts:
+            - { name: pjsip, mountPath: /etc/asterisk/lampfield, readOnly: true }
+        - name: lampfield
+          image: lampfield
+          args: [start, --no-mdns, --peer, lampfield]
+          env:
+            - { name: LAMPFIELD_KEY_FILE, value: /run/secrets/lampfield/cluster.key }
+            - { name: LAMPFIELD_HTTP, value: '0.0.0.0:8090' }
+            - { name: LAMPFIELD_HTTP_TOKEN_FILE, value: /run/secrets/lampfield/token }
+            - { name: LAMPFIELD_ASTERISK_MODE, value: bridge }
+            - { name: LAMPFIELD_REDUCERS_LATEST, value: 'Custom:night*' }
+          securityContext:
+            runAsUser: 4001
+            runAsGroup: 4001
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+          volumeMounts:
+            - { name: secret, mountPath: /run/secrets/lampfield, readOnly: true }
+            - { name: data, mountPath: /var/lib/lampfield }
+          readinessProbe:
+            httpGet: { path: /readyz, port: 8090 }
+            periodSeconds: 1
+          livenessProbe:
+            httpGet: { path: /healthz, port: 8090 }
+            initialDelaySeconds: 30
+            timeoutSeconds: 5
+      volumes:
+        - name: secret
+          # 0440
+          secret: { secretName: lampfield, defaultMode: 288 }
+        - name: pjsip
+          configMap: { name: lampfield-pjsip }
+        - name: data
+          emptyDir: {}
