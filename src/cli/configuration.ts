@@ -1,6 +1,6 @@
 /** Combines flags, environment variables and the file into the settings of the program. */
 import { existsSync } from 'node:fs'
-import { isIPv6 } from 'node:net'
+import { isIP, isIPv6 } from 'node:net'
 import { readTextFile, unquoted, type TextFile } from '../control/text-file.ts'
 import { LampfieldError } from '../model/error.ts'
 import { readConf, type ConfEntry, type Finding } from './conf-file.ts'
@@ -181,6 +181,17 @@ function checkTogether({ general, hints, asterisk }: Settings, views: readonly S
   )
   check(/^(0\.0\.0\.0|::)$/.test(sipListen.host), 'asterisk.sip_listen', 'Asterisk must know one address of this node, such as 127.0.0.1')
   check(isIPv6(sipListen.host) !== isIPv6(there.host), 'asterisk.sip_listen', 'sip_listen and asterisk must both be IPv4 or both be IPv6')
+  const isNamed = isIP(there.host) === 0 || isIP(sipListen.host) === 0
+  check(
+    isNamed && username === undefined,
+    'asterisk.asterisk',
+    'Asterisk is on another host, where others can reach it: set username and password',
+  )
+  check(
+    isIP(there.host) === 0 && sipListen.host.startsWith('127.'),
+    'asterisk.asterisk',
+    'Asterisk is on another host, and cannot reach loopback: set sip_listen to the name of this one, such as lampfield:5070',
+  )
   const isSame = sipListen.host === there.host && sipListen.port === there.port
   check(isSame, 'asterisk.sip_listen', 'sip_listen and asterisk must differ: the first one is this node, the second one is Asterisk')
 }

@@ -167,8 +167,18 @@ export const table = {
       word('off', 'bridge', 'observe'),
       'bridge exchanges states with the Asterisk on this machine. observe takes its states, and gives it none. "lampfield asterisk setup" sets it.',
     ),
-    sipListen: one('HOST:PORT', '127.0.0.1:5070', address, 'Where this node listens for Asterisk, by UDP.'),
-    asterisk: one('HOST:PORT', '127.0.0.1:5060', address, 'Where Asterisk listens: the address of one of its UDP transports for pjsip.'),
+    sipListen: one(
+      'HOST:PORT',
+      '127.0.0.1:5070',
+      sipAddress,
+      'Where this node listens for Asterisk, by UDP. For an Asterisk in another container, the name of this container.',
+    ),
+    asterisk: one(
+      'HOST:PORT',
+      '127.0.0.1:5060',
+      sipAddress,
+      'Where Asterisk listens: the address of one of its UDP transports for pjsip. A name is looked up again every 2 seconds, and needs username and password.',
+    ),
     name: one('NAME', 'lampfield', shortName, 'The name of the sections in pjsip.conf.'),
     username: one('NAME', 'none', unless('none', shortName), 'The credentials that Asterisk wants from this node, if it wants any.'),
     password: one('PASSWORD', 'none', unless('none', shortName), 'The password that belongs to username.'),
@@ -373,4 +383,10 @@ function address(text: string): Address {
   if (kind?.startsWith('ip') !== true && host !== 'localhost')
     throw invalid(`"${text}" has a name: write an IP address, such as 127.0.0.1:8090`)
   return { host: host === 'localhost' ? '127.0.0.1' : host, port: Number(port) }
+}
+
+/** An address for SIP. Containers know each other by name. */
+function sipAddress(text: string): Address {
+  const [, host, port] = /^(?!localhost:)([a-z][\w.-]*):(\d{1,5})$/i.exec(text) ?? []
+  return host === undefined ? address(text) : { host, port: wholeNumber(port!, 1, 65_535) }
 }

@@ -4,8 +4,10 @@ import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { Bridge } from '../asterisk/bridge.ts'
 import { followUsers } from '../asterisk/users.ts'
+import { systemUdp } from '../asterisk/machine.ts'
+import { withNames } from '../asterisk/named-hosts.ts'
 import { hostOf } from '../cluster/network/address.ts'
-import { pinoLog, type Log, type LogLevel } from '../cluster/environment.ts'
+import { pinoLog, systemClock, type Log, type LogLevel } from '../cluster/environment.ts'
 import { interfaceEntityId } from '../cluster/network/identity.ts'
 import { createNode, type Node } from '../cluster/node.ts'
 import { isStoreOf01 } from '../cluster/storage/storage-0.1.ts'
@@ -104,6 +106,7 @@ class Service {
         settings: bridgeSettings(settings),
         latestDevices: reducers.latest,
         journalFile,
+        udp: withNames(systemUdp, asterisk.asterisk.host, systemClock),
         entityFixed: general.entityId !== undefined,
         log,
       })

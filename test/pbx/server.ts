@@ -184,6 +184,7 @@ export async function startPbxServers(
   life: Lifetime,
   kinds: readonly Kind[],
   hosts: readonly string[] = new Lan(life, kinds.length).hosts,
+  startsAsterisk = true,
 ): Promise<PbxServer[]> {
   const program = (await bundle('src/cli/main.ts')).slice(repository.length)
   const roots: string[] = []
@@ -197,7 +198,7 @@ export async function startPbxServers(
       await server.write('/usr/local/bin/systemctl', systemctl)
       for (const [file, text] of Object.entries({ 'manager.conf': manager, ...files })) await server.write(`/etc/asterisk/${file}`, text)
       await server.run('chmod +x /usr/local/bin/*; chown -R asterisk: /etc/asterisk')
-      await server.startAsterisk()
+      if (startsAsterisk) await server.startAsterisk()
       return server
     }),
   )
