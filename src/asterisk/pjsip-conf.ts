@@ -3,42 +3,23 @@ import { addressText, type AsteriskSettings } from './settings.ts'
 /** Asterisk repeats its last publication after this time without a change. */
 const expirationS = 60
 
-/**
- * The block of pjsip.conf that makes Asterisk exchange its states with this node. It is the same on all servers with the same settings,
- * since each Asterisk talks only to its own node.
- */
-export function pjsipConf({ name, sipListen, credentials }: AsteriskSettings): string {
-  const address = addressText(sipListen)
-  // Other programs on this machine can have the same address as the node, but not one that was chosen for the node alone.
-  const isAlone = sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1'
+/** What the block must respect on one server. */
+export interface PjsipOptions {
+  /** The transport by which Asterisk publishes. Default: Asterisk chooses. */
+  readonly transport?: string | undefined
+  /** False if `wizardConf` makes the endpoint. Default: true. */
+  readonly hasEndpoint?: boolean
+}
+
+/** The block of pjsip.conf that makes Asterisk exchange its states with this node. */
+export function pjsipConf(settings: AsteriskSettings, { transport, hasEndpoint = true }: PjsipOptions = {}): string {
+  const { name, sipListen } = settings
   const outbound = (event: string): string => `type=outbound-publish
-server_uri=sip:${name}@${address}
+server_uri=sip:${name}@${addressText(sipListen)}
 event=${event}
-expiration=${expirationS}`
-  const escaped = (text: string): string => text.replaceAll(';', '\\;')
-  const auth =
-    credentials === undefined
-      ? ''
-      : `
-[${name}-auth]
-type=auth
-auth_type=userpass
-username=${escaped(credentials.username)}
-password=${escaped(credentials.password)}
-`
+expiration=${expirationS}${transport === undefined ? '' : `\ntransport=${escaped(transport)}`}`
   return `; Printed by "lampfield asterisk config". Include this file in pjsip.conf, then run "core reload" in Asterisk.
-
-[${name}]
-type=endpoint
-identify_by=ip
-message_context=${name}-switch${credentials === undefined ? '' : `\nauth=${name}-auth`}
-
-; Of all sections that match an address, Asterisk takes the one whose name comes first.
-[0-${name}-identify]
-type=identify
-endpoint=${name}
-match=${isAlone ? sipListen.host : address}
-${auth}
+${hasEndpoint ? endpointConf(settings) : ''}
 [${name}-devicestate]
 ${outbound('asterisk-devicestate')}
 
@@ -59,3 +40,55 @@ device_state=yes
 mailbox_state=yes
 `
 }
+
+function endpointConf(settings: AsteriskSettings): string {
+  const { name, credentials } = settings
+  const auth =
+    credentials === undefined
+      ? ''
+      : `
+[${name}-auth]
+type=auth
+auth_type=userpass
+username=${escaped(credentials.username)}
+password=${escaped(credentials.password)}
+`
+  return `
+[${name}]
+type=endpoint
+identify_by=ip
+message_context=${name}-switch${credentials === undefined ? '' : `\nauth=${name}-auth`}
+
+; Of all sections that match an address, Asterisk takes the one whose name comes first.
+[0-${name}-identify]
+type=identify
+endpoint=${name}
+match=${matchOf(settings)}
+${auth}`
+}
+
+/** The same endpoint for pjsip_wizard.conf. Asterisk reads that file also when it takes its endpoints from a database. */
+export function wizardConf(settings: AsteriskSettings): string {
+  const { name, sipListen, credentials } = settings
+  const auth =
+    credentials === undefined
+      ? ''
+      : `accepts_auth=yes
+inbound_auth/username=${escaped(credentials.username)}
+inbound_auth/password=${escaped(credentials.password)}
+`
+  return `[${name}]
+type=wizard
+remote_hosts=${addressText(sipListen)}
+aor/contact=
+identify/match=${matchOf(settings)}
+endpoint/identify_by=ip
+endpoint/message_context=${name}-switch
+${auth}`
+}
+
+/** Other programs on this machine can have the same address as the node, but not one that was chosen for the node alone. */
+const matchOf = ({ sipListen }: AsteriskSettings): string =>
+  sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1' ? sipListen.host : addressText(sipListen)
+
+const escaped = (text: string): string => text.replaceAll(';', '\\;')

@@ -6,6 +6,7 @@ import { parseDeviceState } from '../model/device-state.ts'
 import { invalid } from '../model/error.ts'
 import { messagesMax, parseMailbox } from '../model/mailbox.ts'
 import { wholeNumber } from './settings.ts'
+import { asteriskStatus } from './setup/status.ts'
 import { durationText, paint, table, timeText, valueText, type Output, type Terminal } from './terminal.ts'
 
 /** A command of `lampfield`. */
@@ -31,7 +32,7 @@ export interface Call {
 
 /** A command that prints an answer of the node, for people or with `--json`. */
 interface Query<Answer> extends Omit<Command, 'run'> {
-  readonly ask: (client: ControlClient, args: readonly string[], options: Call['options']) => Promise<Answer>
+  readonly ask: (client: ControlClient, args: readonly string[], options: Call['options'], env: Terminal['env']) => Promise<Answer>
   readonly show: (answer: Answer, output: Output, client: ControlClient) => string | Promise<string>
   readonly isWell?: (answer: Answer, options: Call['options']) => boolean
 }
@@ -40,8 +41,8 @@ function query<Answer>({ ask, show, isWell = () => true, ...command }: Query<Ans
   return {
     ...command,
     options: { ...command.options, '--json': 'print JSON' },
-    async run({ args, options, terminal: { stdout }, client }) {
-      const answer = await ask(client, args, options)
+    async run({ args, options, terminal: { stdout, env }, client }) {
+      const answer = await ask(client, args, options, env)
       stdout.write(`${options['json'] === undefined ? await show(answer, stdout, client) : JSON.stringify(answer, undefined, 2)}\n`)
       return isWell(answer, options)
     },
@@ -297,8 +298,8 @@ export const queries: readonly Command[] = [
   }),
   query({
     usage: 'asterisk status',
-    help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem.',
-    ask: (client) => client.asterisk<BridgeStatus>(),
+    help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also names causes in the configuration of Asterisk.',
+    ask: (client, _, options, env) => asteriskStatus(client, options, env),
     show: ({ problems, ...status }, output) =>
       [
         ...Object.entries(status).map(

@@ -116,8 +116,8 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'asterisk setup',
-    help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. It can run again at any time.',
-    options: { ...configFlag, '--yes': 'do not ask', '--undo': 'restore the previous state' },
+    help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. If states do not flow, it restores all files. It can run again at any time.',
+    options: { ...configFlag, '--dry-run': 'only show the plan', '--yes': 'do not ask', '--undo': 'restore the previous state' },
     run: setUpAsterisk,
   },
   {

@@ -8,14 +8,19 @@ import { until } from '../wait.ts'
 
 const sites = makeDirectory()
 
+const modules =
+  'res_sorcery_{config,memory,astdb} res_pjproject res_pjsip res_pjsip_{endpoint_identifier_ip,pubsub,outbound_publish,publish_asterisk}'
+
 /** Files of an Asterisk and a node, and programs that stand for `asterisk` and `systemctl`. The second one waits until the test has done it. */
 function makeSite(pjsipConf: string, asteriskPort = 5060, protocol = 'udp') {
   const directory = mkdtempSync(join(sites, 'site-'))
   const at = (name: string): string => join(directory, name)
   for (const name of ['bin', 'etc', 'data']) mkdirSync(at(name))
   const asterisk = `echo "  Configuration directory:     ${at('etc')}"
-echo "Transport:  local                 ${protocol}      0      0  127.0.0.1:${asteriskPort}"`
-  writeFileSync(at('bin/asterisk'), `#!/bin/sh\n${asterisk}\n`, { mode: 0o755 })
+echo "Transport:  local                 ${protocol}      0      0  127.0.0.1:${asteriskPort}"
+printf '%s.so  Module  0  Running  core\\n' ${modules}
+[ ! -e ${at('etc/pjsip_lampfield.conf')} ] || echo " Endpoint:  lampfield"`
+  writeFileSync(at('bin/asterisk'), `#!/bin/bash\n${asterisk}\n`, { mode: 0o755 })
   writeFileSync(at('bin/systemctl'), `#!/bin/sh\necho "$1" > ${at('asked')}\nwhile [ -s ${at('asked')} ]; do sleep 0.1; done\n`, {
     mode: 0o755,
   })
@@ -71,14 +76,17 @@ test('asterisk setup changes nothing without a yes', async () => {
   const { setup, files } = makeSite('[local]\ntype=transport\n')
   const before = files()
   for (const answer of ['n\n', '']) {
-    expect(await setup([], answer)).toMatchObject({ code: 1, out: expect.stringMatching(/pjsip\.conf\? \[y\/n\] Nothing was changed/) })
+    expect(await setup([], answer)).toMatchObject({
+      code: 1,
+      out: expect.stringMatching(/pjsip\.conf: add "#include[^]*\[y\/n\] Nothing was changed/),
+    })
     expect(files()).toEqual(before)
   }
 })
 
 test('FreePBX writes pjsip.conf itself, so the line goes into pjsip_custom.conf', async () => {
-  const { setup } = makeSite('#include pjsip_custom.conf\n')
-  expect((await setup([], 'n\n')).out).toContain('pjsip_custom.conf?')
+  const { setup } = makeSite('#include pjsip_custom.conf\n[local]\ntype=transport\n')
+  expect((await setup([], 'n\n')).out).toContain('pjsip_custom.conf: add "#include')
 })
 
 test('an Asterisk without UDP is set right in the web page of FreePBX', async () => {

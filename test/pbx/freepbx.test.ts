@@ -1,4 +1,4 @@
-/** Several servers with FreePBX act like one, after nothing but the setup and one "Apply Config" on each. */
+/** Several servers with FreePBX act like one, after nothing but the setup, and stay so after "Apply Config". */
 import { execFileSync } from 'node:child_process'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { buildDebianPackage } from '../bundle.ts'
@@ -17,6 +17,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
   let [a, b]: PbxServer[] = []
   let outputs: string[] = []
   let before = ''
+  let file = ''
 
   const filesOf = (server: PbxServer): Promise<string> => server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
   /** FreePBX writes its files anew, and reloads Asterisk. */
@@ -49,7 +50,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
 
   beforeAll(async () => {
     ;[a, b] = await startPbxServers(life, [freepbx(berlin), freepbx(paris)])
-    const file = await buildDebianPackage()
+    file = await buildDebianPackage()
     for (const server of [a!, b!]) await installPackage(server, file)
     before = await filesOf(a!)
     outputs = [await a!.run('lampfield asterisk setup --yes'), await b!.run('lampfield asterisk setup --yes')]
@@ -93,7 +94,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await shows(a!, '*280', 'Idle')
   })
 
-  test('a queue leaves an agent of the other server alone who is busy, or whose server is gone', async () => {
+  test('a queue leaves an agent of the other server alone who is busy, and rings her while her node is down', async () => {
     await a!.write('/etc/asterisk/queues_post_custom.conf', '[400](+)\nmember => Local/201@from-queue/n,0,Ann,hint:201@lampfield\n')
     await a!.console('queue reload all')
     await b!.console('devstate change Custom:DND201 NOT_INUSE')
@@ -103,10 +104,10 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await until(async () => (await ann()).includes('In use'))
     await until(async () => (await ann()).includes('Not in use'))
     await b!.run('systemctl stop')
-    await until(async () => (await ann()).includes('Unavailable'))
-    expect(await lamp(a!, '200')).toBe('Unavailable')
+    await shows(a!, '201', 'Unavailable')
+    expect(await ann()).toContain('Not in use')
     await b!.run('systemctl start')
-    await until(async () => (await ann()).includes('Not in use'))
+    await shows(a!, '201', 'Idle')
   })
 
   test('a voicemail lamp goes out on all servers when the message was heard on one', async () => {
@@ -175,6 +176,17 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
     expect(await b!.run('lampfield asterisk setup')).toContain('Hints are shared with pbx1.')
     expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
+  })
+
+  test('after an upgrade, apt and the status say whether the setup must run again', async () => {
+    const upgrade = (): Promise<string> => a!.run(`DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${file} </dev/null`)
+    expect(await upgrade()).not.toContain('run again')
+    // Version 0.3 wrote no pickup.
+    await a!.run("sed -i '/app-pickup/,/^$/d' /etc/asterisk/extensions_lampfield.conf")
+    expect(await upgrade()).toContain('The setup must run again')
+    expect(await a!.run('lampfield asterisk status || true')).toContain('must run again')
+    await a!.run('lampfield asterisk setup')
+    expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
   })
 
   test('--undo removes all of it', async () => {

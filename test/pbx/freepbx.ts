@@ -1,3 +1,4 @@
+import { contactOf } from './phone.ts'
 import type { Kind, PbxServer } from './server.ts'
 
 export interface FreepbxOptions {
@@ -6,6 +7,16 @@ export interface FreepbxOptions {
   readonly route?: string
   /** The port of pjsip. */
   readonly port?: number
+  /** The extensions, and the carrier 49, that have a `Phone`. Default: Asterisk itself answers for all. */
+  readonly phones?: readonly number[]
+  /** Further devices of users: `{ 100: [99100] }`. */
+  readonly devices?: Readonly<Record<number, readonly number[]>>
+  /** The address of the server at the other end of the trunks 3 (pjsip) and 4 (IAX2). Trunk 1 is the carrier. */
+  readonly sister?: string
+  /** Outbound routes that dial, with the numbers of their trunks: `{ _2XX: [3, 1] }`. */
+  readonly routes?: Readonly<Record<string, readonly number[]>>
+  /** The setting "Use bad-number Context". */
+  readonly hasBadNumber?: boolean
 }
 
 /**
@@ -77,8 +88,24 @@ const customFiles = [
 ]
 
 /** What "Apply Config" writes anew. */
-export function generatedFiles({ extensions, route = '_9.', port = 5060 }: FreepbxOptions): Record<string, string> {
+export function generatedFiles(options: FreepbxOptions): Record<string, string> {
+  const {
+    extensions,
+    route = '_9.',
+    port = 5060,
+    phones = [],
+    devices = {},
+    sister = '192.0.2.1',
+    routes = {},
+    hasBadNumber = true,
+  } = options
   const each = (text: (extension: number) => string): string => extensions.map(text).join('')
+  const contact = (number: number): string => (phones.includes(number) ? contactOf(number) : `sip:${number}@127.0.0.1:${port}`)
+  const dialString = (extension: number): string => [extension, ...(devices[extension] ?? [])].map((device) => `PJSIP/${device}`).join('&')
+  const endpoint = (name: string | number, uri: string): string =>
+    `[${name}]\ntype=endpoint\naors=${name}\ncontext=from-internal\nallow=ulaw\ndirect_media=no\n[${name}]\ntype=aor\ncontact=${uri}\n`
+  const outbound = ([pattern, trunks]: readonly [string, readonly number[]]): string =>
+    `exten => ${pattern},1,NoOp()\n${trunks.map((trunk) => ` same => n,Gosub(dialout-trunk,s,1(${trunk},\${EXTEN}))\n`).join('')} same => n,Congestion(1)\n`
   return {
     'modules.conf': '[modules]\nautoload=yes\nnoload=app_voicemail.so\nnoload=chan_sip.so\n',
 
@@ -103,7 +130,7 @@ disallow=all
 allow=ulaw
 [${extension}]
 type=aor
-contact=sip:${extension}@127.0.0.1:${port}
+contact=${contact(extension)}
 [${extension}-default]
 type=endpoint
 incoming_mwi_mailbox=${extension}@default
@@ -128,9 +155,18 @@ disallow=all
 allow=ulaw
 [carrier]
 type=aor
-contact=sip:49@127.0.0.1:${port}
+contact=${contact(49)}
+${Object.values(devices)
+  .flat()
+  .map((device) => endpoint(device, contact(device)))
+  .join('')}${endpoint('sister', `sip:${sister}`)}[sister]
+type=identify
+endpoint=sister
+match=${sister}
 #include pjsip.endpoint_custom.conf
 `,
+
+    'iax.conf': `[general]\nallow=ulaw\n[sister]\ntype=friend\nusername=sister\nsecret=sister\nhost=${sister}\ncontext=from-internal\n`,
 
     'extensions.conf': `#include extensions_override_freepbx.conf
 #include extensions_additional.conf
@@ -149,14 +185,50 @@ exten => _X.,1,Answer()
  same => n,Wait(60)
 `,
     // Each generated context includes one of the administrator first. Conferences stand before the extensions, parking slots after them.
-    'extensions_additional.conf': `[from-internal-additional]
+    'extensions_additional.conf': `[globals]
+OUT_1=PJSIP
+OUT_1_SUFFIX=@carrier
+OUT_3=PJSIP
+OUT_3_SUFFIX=@sister
+OUT_4=IAX2/sister
+
+[from-internal-additional]
 include => from-internal-additional-custom
+include => app-pickup
+include => app-dialvm
+include => ext-queues
 include => ext-meetme
 include => ext-local
 include => outbound-allroutes
 include => park-hints
 include => app-daynight-toggle
 include => app-daynight
+
+[app-pickup]
+include => app-pickup-custom
+exten => _**.,1,Set(AMPUSER=\${CALLERID(num)})
+ same => n,Set(PICKUP_EXTEN=\${AMPUSER})
+ same => n,Pickup(\${EXTEN:2}&\${EXTEN:2}@PICKUPMARK)
+ same => n,Hangup()
+
+[app-dialvm]
+include => app-dialvm-custom
+exten => _*98.,1,Answer()
+ same => n,Wait(5)
+exten => _*98X.,hint,MWI:\${EXTEN:3}@\${DB(AMPUSER/\${EXTEN:3}/voicemail)}
+
+[ext-queues]
+include => ext-queues-custom
+exten => 400,1,Queue(400)
+exten => _*45XXX*400,hint,Custom:QUEUE\${EXTEN:3}
+exten => *46,1,Set(member=Local/\${CALLERID(num)}@from-queue/n)
+ same => n,Set(QUEUE_MEMBER(400,paused,\${member})=$[!\${QUEUE_MEMBER(400,paused,\${member})}])
+ same => n,Hangup()
+
+[dialout-trunk]
+exten => s,1,GotoIf($["\${OUTDISABLE_\${ARG1}}" = "on"]?next)
+ same => n,Dial(\${OUT_\${ARG1}}/\${OUTPREFIX_\${ARG1}}\${ARG2}\${OUT_\${ARG1}_SUFFIX},300)
+ same => n(next),Return()
 
 [ext-meetme]
 include => ext-meetme-custom
@@ -166,8 +238,9 @@ exten => 800,hint,confbridge:800
 [ext-local]
 include => ext-local-custom
 ${each(
-  (extension) => `exten => ${extension},1,Dial(PJSIP/${extension},20)
-exten => ${extension},hint,PJSIP/${extension}&Custom:DND${extension},CustomPresence:${extension}
+  (extension) => `exten => ${extension},1,Set(__PICKUPMARK=${extension})
+ same => n,Dial(${dialString(extension)},20)
+exten => ${extension},hint,${dialString(extension)}&Custom:DND${extension},CustomPresence:${extension}
 `,
 )}
 [outbound-allroutes]
@@ -175,7 +248,7 @@ include => outbound-allroutes-custom
 exten => ${route},1,Set(GLOBAL(CARRIED)=\${EXTEN})
  same => n,Answer()
  same => n,Wait(5)
-
+${Object.entries(routes).map(outbound).join('')}
 [park-hints]
 include => park-hints-custom
 exten => 701,1,ParkedCall(,701)
@@ -204,10 +277,7 @@ exten => *280,hint,Custom:DAYNIGHT0
 include => from-queue-custom
 exten => _X.,1,Goto(from-internal,\${EXTEN},1)
 
-[bad-number]
-include => bad-number-custom
-exten => _X.,1,Congestion(1)
-`,
+${hasBadNumber ? '[bad-number]\ninclude => bad-number-custom\nexten => _X.,1,Congestion(1)\n' : ''}`,
 
     'queues.conf': `[general]
 #include queues_custom.conf

@@ -1,38 +1,126 @@
+/** What the setup adds on a server with FreePBX: the dialplan that makes keys work across servers, and the settings of the node. */
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
+import { pauseDevice, userDevice, usualDevices } from '../../asterisk/users.ts'
+import { parseHint } from '../../model/hint.ts'
+import { ownHeader } from './marks.ts'
+import { asterisk, extensionsOf, type Extension } from './running.ts'
+import type { Site } from './site.ts'
 
-/** Whether FreePBX configures this Asterisk. `text` is that of extensions.conf, which then includes the dialplan that FreePBX generates. */
-export const isFreepbx = (text: string): boolean => /^#include +"?extensions_additional\.conf/m.test(text)
+export const firewallRemedy =
+  'the firewall of FreePBX lets trusted servers in. Add this server there, or that one here: Connectivity > Firewall > Networks, Trusted'
 
-/** What "lampfield asterisk setup" does on a server with FreePBX. */
-export const freepbx = {
-  /**
-   * Settings for the section [asterisk] of lampfield.conf. Each server has a switch DAYNIGHT0, a time condition TC1 and a parking slot 71 of its
-   * own, and can have a trunk or a conference with the same name as another one.
-   */
-  settings: { devices_local: '^(Custom:(DAYNIGHT|TC|TCSTICKY)[0-9]|(park|confbridge|meetme|queue):|[^:]+/[^0-9])' },
+/**
+ * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71 and a queue 400 of its own, and can have a trunk or a conference
+ * with the same name as another one. Of a queue, only the pauses of its agents matter elsewhere.
+ */
+const devicesLocal = '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
 
-  /**
-   * FreePBX has hints for the extensions of its own server only. It searches the context bad-number last, so whatever has this number on the
-   * server keeps its hint and its route. `name` is that of the sections in pjsip.conf.
-   */
-  dialplan: ({ name }: AsteriskSettings): string => `; Written by "lampfield asterisk setup". "lampfield asterisk setup --undo" removes it.
+/** Plans the dialplan. Returns settings for [asterisk] of lampfield.conf. */
+export async function planFreepbx(site: Site, settings: AsteriskSettings): Promise<(readonly [key: string, value: string])[]> {
+  const { name } = settings
+  const [pickups, voicemails] = [await extensionsOf('app-pickup'), await extensionsOf('app-dialvm')]
+  const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup(name, pickups), nightSwitch(name)]
+  site.writePart('extensions.conf', ownHeader + dialplan.filter(Boolean).join('\n'), 'lamps, pickup and queue agents across servers')
+  return [['devices_local', devicesLocal], ...(await unusualUsers()).map((user) => ['user', user] as const)]
+}
 
-; Lamps for the extensions of other servers. In queues their agents have the state interface hint:200@${name}.
-; PJSIP/${name} is never available, and shows when nothing is known of an extension.
+/** FreePBX has hints for the extensions of its own server only. */
+function hints(name: string): string {
+  const number = '${EXTEN}'
+  const devices = [...usualDevices(number), userDevice(number), `Custom:DND${number}`].join('&')
+  return `; Lamps for the extensions of other servers. PJSIP/${name} is never available, and shows when nothing is known of an extension.
+[${name}-lamps]
+exten => _X.,hint,${devices}&PJSIP/${name}
+
+; This context is searched last, so the numbers of this server keep their hints. That holds also when FreePBX leaves the context out.
+[bad-number]
+include => ${name}-lamps
+
+; State interfaces of queue agents on other servers, such as hint:200@${name}. An agent of whom nothing is known is rung.
 [${name}]
-exten => _X.,hint,PJSIP/\${EXTEN}&SIP/\${EXTEN}&Custom:DND\${EXTEN}&PJSIP/${name}
+exten => _X.,hint,${devices}&${pauseDevice(number)}
+`
+}
 
-[bad-number-custom]
-include => ${name}
+/** The feature code of a context, and its extension. Administrators can change the code. */
+function featureOf(extensions: readonly Extension[]): readonly [code: string, extension: Extension] | undefined {
+  const patterns = extensions.filter(({ name }) => /^_[\d*#]+X?\.$/.test(name)).sort((a, b) => a.name.length - b.name.length)
+  const extension = patterns.find(({ applications }) => applications.has(1))
+  return extension && [extension.name.replaceAll(/[_X.]/g, ''), extension]
+}
 
-; FreePBX routes calls by this database. The node sends the mode of a day/night switch that all servers share.
+/** FreePBX looks up the context of a mailbox, which only its own server knows. Each mailbox also has a name in the context device. */
+function voicemailKeys(name: string, extensions: readonly Extension[]): string {
+  const [code = '*98'] = featureOf(extensions) ?? []
+  // The hint would hide those of extensions that begin with the same digits.
+  if (/^\d+$/.test(code)) return ''
+  return `; Keys for mailboxes of any server.
+[from-internal-custom]
+include => ${name}-voicemail
+
+[${name}-voicemail]
+exten => _${code}X.,hint,MWI:\${EXTEN:${code.length}}@device
+`
+}
+
+/**
+ * Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own server is the same as before. The call then takes
+ * the route to the number. Variables of its channel hide those of FreePBX: they put the code before the number, or skip a trunk.
+ */
+function pickup(name: string, extensions: readonly Extension[]): string {
+  const [code, extension] = featureOf(extensions) ?? []
+  const [last] = [...(extension?.applications ?? [])].findLast(([, application]) => application === 'Pickup') ?? []
+  if (code === undefined || last === undefined) return ''
+  return `; Picks up a call that rings on another server.
+[app-pickup]
+exten => _${code}X.,${last + 1},Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)
+
+[${name}-pickup]
+exten => _X!,1,GotoIf(\${DB_EXISTS(AMPUSER/\${EXTEN}/device)}?end)
+ same => n,GotoIf($["\${EXTENSION_STATE(\${EXTEN}@${name}-lamps):0:4}" != "RING"]?end)
+ same => n,GotoIf(\${DIALPLAN_EXISTS(outbound-allroutes,\${EXTEN},1)}?:end)
+ same => n,Gosub(trunks,1)
+ same => n,GotoIf(\${GOSUB_RETVAL}?outbound-allroutes,\${EXTEN},1)
+ same => n(end),Hangup()
+
+; Only a trunk with the context from-internal leads to a server of the company. All others are skipped. Returns whether there is one.
+; FreePBX numbers its trunks from 1, with gaps where some were deleted.
+exten => trunks,1,Set(LOCAL(found)=0)
+ same => n,Set(LOCAL(trunk)=0)
+ same => n,Set(LOCAL(last)=50)
+ same => n(next),ExecIf($[\${INC(trunk)} > \${last}]?Return(\${found}))
+ same => n,GotoIf(\${ISNULL(\${OUT_\${trunk}})}?next)
+ same => n,Set(last=$[\${trunk} + 50])
+ same => n,Set(GOSUB_RETVAL=)
+ same => n,GosubIf($["\${OUT_\${trunk}:0:5}" = "PJSIP"]?pjsip,1(\${OUT_\${trunk}_SUFFIX:1}))
+ same => n,GosubIf($["\${OUT_\${trunk}:0:5}" = "IAX2/"]?iax2,1(\${OUT_\${trunk}:5}))
+ same => n,GosubIf($["\${OUT_\${trunk}:0:4}" = "SIP/"]?sip,1(\${OUT_\${trunk}:4}))
+ same => n,GotoIf($["\${GOSUB_RETVAL}" = "from-internal"]?inside)
+ same => n,Set(OUTDISABLE_\${trunk}=on)
+ same => n,Goto(next)
+ same => n(inside),Set(OUTPREFIX_\${trunk}=${code})
+ same => n,Set(found=1)
+ same => n,Goto(next)
+exten => pjsip,1,Return(\${PJSIP_ENDPOINT(\${ARG1},context)})
+exten => iax2,1,Return(\${IAXPEER(\${ARG1},context)})
+exten => sip,1,Return(\${SIPPEER(\${ARG1},context)})
+`
+}
+
+const nightSwitch = (
+  name: string,
+): string => `; FreePBX routes calls by this database. The node sends the mode of a day/night switch that all servers share.
 [${name}-switch]
 exten => _[0-9],1,Set(DB(DAYNIGHT/C\${EXTEN})=\${MESSAGE(body)})
-`,
+`
 
-  udpRemedy:
-    'in FreePBX, open Settings > Asterisk SIP Settings > SIP Settings [chan_pjsip], switch udp on, apply the configuration, and restart Asterisk',
-
-  firewallRemedy:
-    'the firewall of FreePBX lets trusted servers in. Add this server there, or that one here: Connectivity > Firewall > Networks, Trusted',
+/** Users with a phone that other servers cannot tell from the number, as values of the setting `user`: `200, DAHDI/1&PJSIP/5001`. */
+async function unusualUsers(): Promise<string[]> {
+  // Another user can log in at such a device at any time.
+  const adhoc = new Set((await asterisk('database showkey type')).match(/(?<=^\/DEVICE\/)[^/]+(?=\/type +: adhoc)/gm))
+  return (await extensionsOf('ext-local')).flatMap(({ name, hint = '' }) => {
+    const known = [...usualDevices(name), `Custom:DND${name}`]
+    const devices = parseHint(hint).devices.filter((device) => !known.includes(device) && !adhoc.has(device.split('/')[1] ?? ''))
+    return /^\d+$/.test(name) && devices.length > 0 ? [`${name}, ${devices.join('&')}`] : []
+  })
 }

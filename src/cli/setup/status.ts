@@ -1,0 +1,41 @@
+/** What "lampfield asterisk status" reports: the view of the node, and the causes that only the Asterisk on this machine and its files show. */
+import type { BridgeStatus } from '../../asterisk/bridge.ts'
+import type { ControlClient } from '../../control/client.ts'
+import { LampfieldError } from '../../model/error.ts'
+import type { Flags } from '../configuration.ts'
+import { NodeConf } from './node-conf.ts'
+import { makePlan } from './plan.ts'
+import { survey } from './running.ts'
+
+/** The node already says so if Asterisk hangs. */
+const consoleMaxMs = 5000
+
+export async function asteriskStatus(client: ControlClient, flags: Flags, env: NodeJS.ProcessEnv): Promise<BridgeStatus> {
+  if (flags['node'] !== undefined) return client.asterisk()
+  const status = await client.asterisk<BridgeStatus>().catch(async (error: unknown) => {
+    if (!(error instanceof LampfieldError)) throw error
+    const causes = await diagnose(undefined, flags, env)
+    throw causes.length === 0 ? error : new LampfieldError('peer-unreachable', [error.message, ...causes].join('\n'))
+  })
+  return { ...status, problems: [...(await diagnose(status, flags, env)), ...status.problems] }
+}
+
+/** Nothing if this user cannot ask Asterisk. */
+async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: NodeJS.ProcessEnv): Promise<string[]> {
+  try {
+    const node = new NodeConf(flags, env)
+    const isWell = status !== undefined && status.problems.length === 0 && status.entity !== null
+    // A connection that was made by hand, and works, need not be what the setup would make.
+    if (isWell && !node.isSetUp) return []
+    const { site, modules } = await makePlan(await survey(consoleMaxMs), node, { held: status?.sipListen })
+    const steps = [
+      ...site.draft.changes.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`),
+      ...modules.map((name) => `load ${name}`),
+    ]
+    const again = `"lampfield asterisk setup" must run${node.isSetUp ? ' again' : ''}. Its plan: ${steps.join('. ')}.`
+    return site.obstacles.length > 0 ? site.obstacles : [...(steps.length > 0 ? [again] : []), ...(isWell ? [] : site.suspects)]
+  } catch (error) {
+    if (error instanceof LampfieldError || (error as NodeJS.ErrnoException).code === 'EACCES') return []
+    throw error
+  }
+}

@@ -1,0 +1,194 @@
+/** Applies a plan to Asterisk and its node. Either states flow both ways afterwards, or all files are as before. */
+import { existsSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { setTimeout } from 'node:timers/promises'
+import type { BridgeStatus } from '../../asterisk/bridge.ts'
+import { addressText } from '../../asterisk/settings.ts'
+import type { ControlClient } from '../../control/client.ts'
+import { LampfieldError } from '../../model/error.ts'
+import type { Output } from '../terminal.ts'
+import type { Plan } from './plan.ts'
+import { asterisk, execute, followLogs, shownName, survey } from './running.ts'
+import type { Site } from './site.ts'
+
+/** A restarted node and a reloaded Asterisk know each other within some seconds. */
+const connectMaxMs = 30_000
+/** Where systemd does not run the node, a person restarts it. */
+const byHandMaxMs = 60_000
+/** systemd itself waits for 90 seconds. */
+const systemdMaxMs = 100_000
+
+const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
+
+export class Transaction {
+  readonly #site: Site
+  readonly #client: ControlClient
+  readonly #stdout: Output
+  readonly #interrupt = new AbortController()
+  /** Who starts and stops the node. Known after the first try. */
+  #keeper: 'systemd' | 'person' | undefined
+
+  constructor(site: Site, client: ControlClient, stdout: Output) {
+    this.#site = site
+    this.#client = client
+    this.#stdout = stdout
+  }
+
+  /** Connects Asterisk with its node. Resolves with the causes of a failure, after it has restored everything. */
+  async connect(plan: Plan): Promise<string[]> {
+    const { host } = plan.settings.sipListen
+    const quote = await followLogs()
+    const held = (await this.#status().catch(() => undefined))?.sipListen
+    return this.#guarded(async () => {
+      // The node can hold a port that a transport of Asterisk waits for.
+      if (held !== undefined && held !== addressText(plan.settings.sipListen)) await this.#systemctl('stop')
+      this.#site.draft.apply()
+      for (const module of plan.modules) await asterisk(`module load ${module}`)
+      await this.#reload()
+      let causes = await this.#losses(plan)
+      if (causes.length === 0) {
+        this.#interrupt.signal.throwIfAborted()
+        await this.#systemctl('restart')
+        causes = await this.#waitForStates(plan)
+      }
+      if (causes.length === 0) return []
+      const quotes = quote([plan.settings.name, host, 'pjsip.conf', ...plan.modules]).map((line) => `Asterisk logs: ${line}`)
+      return [...causes, ...quotes, ...this.#site.suspects]
+    })
+  }
+
+  /** Applies the plan of `--undo`. Resolves like `connect`. */
+  disconnect(): Promise<string[]> {
+    return this.#guarded(async () => {
+      // When it stops, it withdraws the states of other servers from Asterisk, which must still listen.
+      await this.#systemctl('stop')
+      if (!(await this.#becomesTrue(async () => !(await this.#nodeRuns())))) return ['The node still runs.']
+      this.#site.draft.apply()
+      await this.#reload()
+      await this.#systemctl('start')
+      return []
+    })
+  }
+
+  /** Runs steps that resolve with the causes of their failure. An error or Ctrl-C is such a cause too. */
+  async #guarded(steps: () => Promise<string[]>): Promise<string[]> {
+    const nodeRan = await this.#nodeRuns()
+    const interrupt = (): void => this.#interrupt.abort(new LampfieldError('aborted', 'The setup was interrupted.'))
+    const restore = (): void => this.#site.draft.restore()
+    for (const signal of signals) process.on(signal, interrupt)
+    // The program ends at once when its terminal is gone.
+    process.on('exit', restore)
+    try {
+      const causes = await steps().catch((error: Error) => [error.message])
+      if (causes.length > 0) await this.#rollBack(nodeRan, (error) => void causes.push(error.message))
+      return causes
+    } finally {
+      process.off('exit', restore)
+      for (const signal of signals) process.off(signal, interrupt)
+    }
+  }
+
+  /** No step is left out because an earlier one failed. */
+  async #rollBack(nodeRan: boolean, failed: (error: Error) => void): Promise<void> {
+    const keeper = this.#keeper
+    if (keeper === 'systemd') await this.#systemctl('stop').catch(failed)
+    this.#site.draft.restore()
+    await this.#reload().catch(failed)
+    if (keeper === 'systemd' && nodeRan) await this.#systemctl('start').catch(failed)
+  }
+
+  /** Reloads only what the setup writes to, since other files can have changes that are not meant to count yet. */
+  async #reload(): Promise<void> {
+    const site = this.#site
+    const files = site.draft.changes.map(({ file }) => file)
+    if (site.conf('acl.conf').files.some((file) => files.includes(file))) await reload('acl')
+    if (site.isFreepbx) await asterisk('dialplan reload')
+    const roots = ['pjsip.conf', 'pjsip_wizard.conf'].map((name) => site.at(name))
+    // Asterisk keeps the objects of a file that is gone, but not those of an empty one.
+    const gone = roots.filter((file) => files.includes(file) && !existsSync(file))
+    for (const file of gone) writeFileSync(file, '')
+    // It skips a reload if no file is newer. A file that a wildcard no longer finds escapes this test.
+    for (const file of roots.filter((root) => existsSync(root))) utimesSync(file, new Date(), new Date())
+    try {
+      for (const module of ['res_pjsip.so', 'res_pjsip_outbound_publish.so', 'res_pjsip_publish_asterisk.so']) await reload(module)
+    } finally {
+      for (const file of gone) rmSync(file)
+    }
+  }
+
+  /** What Asterisk lacks after the reload. */
+  async #losses({ settings, modules }: Plan): Promise<string[]> {
+    const [before, now] = [this.#site.running, await survey()]
+    const endpoints = new Set(now.endpoints)
+    const isOwn = (name: string): boolean => name.startsWith(`${settings.name}-udp-`)
+    const failed = modules.find((module) => !now.modules.has(module))
+    if (failed !== undefined) return [`Asterisk cannot load ${failed}.`]
+    const lost = [
+      ...[...new Set([...before.endpoints, shownName(settings.name)])]
+        .filter((name) => !endpoints.has(name))
+        .map((name) => `the endpoint ${name}`),
+      ...before.transports
+        .filter(({ name }) => !isOwn(name) && !now.transports.some((transport) => transport.name === name))
+        .map(({ name }) => `the transport ${name}`),
+    ]
+    if (lost.length === 0) return []
+    return [`Asterisk has not loaded ${lost.slice(0, 5).join(', ')}. If sorcery.conf has changed since it started, restart Asterisk.`]
+  }
+
+  /** Waits until Asterisk has accepted the node and has reported to it. Resolves with the problems if it does not. */
+  async #waitForStates({ settings }: Plan): Promise<string[]> {
+    let problems: string[] = []
+    await this.#becomesTrue(async () => {
+      try {
+        const status = await this.#status()
+        const isOld = status.sipListen !== addressText(settings.sipListen)
+        const silence = status.entity === null ? ['Asterisk has not reported its states.'] : []
+        problems = isOld ? ['The node runs with another configuration.'] : status.problems.length > 0 ? [...status.problems] : silence
+      } catch (error) {
+        problems = [(error as Error).message]
+      }
+      return problems.length === 0
+    })
+    return problems
+  }
+
+  #status(): Promise<BridgeStatus> {
+    return this.#client.asterisk<BridgeStatus>()
+  }
+
+  #nodeRuns(): Promise<boolean> {
+    return this.#client.node().then(
+      () => true,
+      () => false,
+    )
+  }
+
+  async #systemctl(verb: 'start' | 'stop' | 'restart'): Promise<void> {
+    const { code, isLate, output } = await execute('systemctl', [verb, 'lampfield'], systemdMaxMs)
+    // 5: there is no such service.
+    const hasNoService = (code === null && !isLate) || code === 5 || /not been booted with systemd|connect to .*bus/i.test(output)
+    this.#keeper = hasNoService ? 'person' : 'systemd'
+    if (hasNoService) this.#stdout.write(`systemd does not run the node. Please ${verb} the node yourself, within a minute.\n`)
+    else if (code !== 0) {
+      const remedy = 'This command shows the reason: journalctl --unit lampfield --lines 20'
+      throw new LampfieldError('not-running', `"systemctl ${verb} lampfield" failed. ${remedy}`)
+    }
+  }
+
+  #becomesTrue(condition: () => Promise<boolean>): Promise<boolean> {
+    return becomesTrue(this.#keeper === 'person' ? byHandMaxMs : connectMaxMs, async () => {
+      this.#interrupt.signal.throwIfAborted()
+      return condition()
+    })
+  }
+}
+
+/** Asterisk does one reload at a time, and refuses a second one. */
+async function reload(module: string): Promise<void> {
+  await becomesTrue(connectMaxMs, async () => !(await asterisk(`module reload ${module}`)).includes('in progress'))
+}
+
+/** Asks again and again. Resolves with false if it takes too long. */
+export async function becomesTrue(maxMs: number, condition: () => Promise<boolean>): Promise<boolean> {
+  for (const endMs = Date.now() + maxMs; Date.now() < endMs; await setTimeout(250)) if (await condition()) return true
+  return false
+}

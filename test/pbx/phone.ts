@@ -1,0 +1,126 @@
+/** A SIP phone on a server of the tests. It dials, rings and watches lamps, and sends no sound. */
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import { until } from '../wait.ts'
+import type { PbxServer } from './server.ts'
+
+const host = '127.0.0.9'
+const portOf = (number: number): number => 30_000 + (number % 30_000)
+
+/** Where Asterisk reaches the phone with this number. */
+export const contactOf = (number: number): string => `sip:${number}@${host}:${portOf(number)}`
+
+/** Runs on the server, and copies between its socket and lines of JSON. */
+const relay = (port: number): string => `const socket = require('dgram').createSocket('udp4')
+socket.on('message', (data) => console.log(JSON.stringify(String(data)))).bind(${port}, '${host}', () => console.log('""'))
+require('readline').createInterface(process.stdin).on('line', (line) => socket.send(JSON.parse(line), 5060, '127.0.0.1'))`
+
+const sdp = `v=0\r\no=- 1 1 IN IP4 ${host}\r\ns=-\r\nc=IN IP4 ${host}\r\nt=0 0\r\nm=audio 9 RTP/AVP 0\r\n`
+
+const headerOf = (message: string, name: string): string => new RegExp(`^${name}: *(.*)`, 'im').exec(message)?.[1] ?? ''
+
+export class Phone {
+  readonly #number: number
+  readonly #send: (message: string) => void
+  readonly #received: string[] = []
+  /** The INVITE of each call that rings, by Call-ID. */
+  readonly #ringing = new Map<string, string>()
+  /** The dialled number of each call that came in, by Call-ID. */
+  readonly #calls = new Map<string, string>()
+
+  private constructor(number: number, send: (message: string) => void) {
+    this.#number = number
+    this.#send = send
+  }
+
+  static async plug(server: PbxServer, number: number): Promise<Phone> {
+    const child = server.spawn(['node', '-e', relay(portOf(number))])
+    child.stdin!.on('error', () => {})
+    const phone = new Phone(number, (message) => child.stdin!.write(`${JSON.stringify(message)}\n`))
+    const lines = createInterface(child.stdout!).on('line', (line) => phone.#receive(JSON.parse(line) as string))
+    await once(lines, 'line')
+    return phone
+  }
+
+  get isRinging(): boolean {
+    return this.#ringing.size > 0
+  }
+
+  /** The dialled number of each call that came in. */
+  get calls(): string[] {
+    return [...this.#calls.values()]
+  }
+
+  /** Resolves with the final status, such as 200 when the call is answered. */
+  async dial(number: string): Promise<number> {
+    const invite = this.#request('INVITE', number, ['Content-Type: application/sdp'], sdp)
+    const response = await this.#responseTo(invite)
+    const status = Number(response.slice(8, 11))
+    const via = status < 300 ? `${headerOf(invite, 'Via')}ack` : headerOf(invite, 'Via')
+    const same = ['From', 'To', 'Call-ID'].map((name) => `${name}: ${headerOf(response, name)}`)
+    this.#write([`ACK ${invite.split(' ')[1]} SIP/2.0`, `Via: ${via}`, ...same, 'CSeq: 1 ACK'])
+    return status
+  }
+
+  /** Puts a number on a key. The result tells what its lamp shows: `terminated` (dark), `early` (blinks) or `confirmed` (lit). */
+  async watch(number: string): Promise<() => string | undefined> {
+    const subscribe = this.#request('SUBSCRIBE', number, ['Event: dialog', 'Accept: application/dialog-info+xml', 'Expires: 3600'])
+    const response = await this.#responseTo(subscribe)
+    if (!response.startsWith('SIP/2.0 200')) throw new Error(`the key ${number} gets ${response.split('\r')[0]}`)
+    const id = headerOf(subscribe, 'Call-ID')
+    return () => /<state>(\w+)/.exec(this.#received.findLast((message) => message.startsWith('NOTIFY') && message.includes(id)) ?? '')?.[1]
+  }
+
+  #request(method: string, number: string, headers: readonly string[], body = ''): string {
+    const [id, own, uri] = [randomUUID(), contactOf(this.#number), `sip:${number}@127.0.0.1`]
+    const via = `Via: SIP/2.0/UDP ${host}:${portOf(this.#number)};branch=z9hG4bK${id}`
+    const dialog = [`From: <${own}>;tag=${id}`, `To: <${uri}>`, `Call-ID: ${id}`, `CSeq: 1 ${method}`, `Contact: <${own}>`]
+    return this.#write([`${method} ${uri} SIP/2.0`, via, ...dialog, ...headers], body)
+  }
+
+  async #responseTo(request: string): Promise<string> {
+    const id = headerOf(request, 'Call-ID')
+    const final = (): string | undefined => this.#received.find((message) => /^SIP\/2.0 [2-6]/.test(message) && message.includes(id))
+    await until(() => final() !== undefined)
+    return final()!
+  }
+
+  #receive(message: string): void {
+    this.#received.push(message)
+    const [, method, number = ''] = /^([A-Z]+) sip:([^@]*)/.exec(message) ?? []
+    const id = headerOf(message, 'Call-ID')
+    if (method === undefined || method === 'ACK') return
+    if (method === 'INVITE' && !headerOf(message, 'To').includes(';tag=')) {
+      if (!this.#calls.has(id)) this.#ringing.set(id, message)
+      this.#calls.set(id, number)
+      return this.#respond(message, '180 Ringing')
+    }
+    this.#respond(message, '200 OK', method === 'INVITE' ? sdp : '')
+    const invite = this.#ringing.get(id)
+    if (method !== 'CANCEL' || invite === undefined) return
+    this.#ringing.delete(id)
+    this.#respond(invite, '487 Request Terminated')
+  }
+
+  #respond(request: string, status: string, body = ''): void {
+    const same = ['Via', 'From', 'Call-ID', 'CSeq'].map((name) => `${name}: ${headerOf(request, name)}`)
+    const to = headerOf(request, 'To').replace(/(;tag=.*)?$/, (tag) => tag || ';tag=phone')
+    const type = body === '' ? [] : ['Content-Type: application/sdp']
+    this.#write([`SIP/2.0 ${status}`, ...same, `To: ${to}`, `Contact: <${contactOf(this.#number)}>`, ...type], body)
+  }
+
+  #write(lines: readonly string[], body = ''): string {
+    const message = [...lines, `Content-Length: ${body.length}`, '', body].join('\r\n')
+    this.#send(message)
+    return message
+  }
+}
+
+/** Ends all calls of these servers, and waits until these phones are silent. */
+export async function hangUpAll(servers: readonly PbxServer[], phones: readonly Phone[]): Promise<void> {
+  await until(async () => {
+    const listings = await Promise.all(servers.map((server) => server.console('channel request hangup all')))
+    return listings.every((text) => !text.includes('Requested Hangup')) && phones.every((phone) => !phone.isRinging)
+  })
+}
