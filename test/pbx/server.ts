@@ -146,7 +146,8 @@ export class PbxServer {
 
   /** Resolves when Asterisk is ready. */
   async startAsterisk(): Promise<void> {
-    this.spawn(['asterisk', '-f', '-U', 'asterisk', '-G', 'asterisk'])
+    // It would block when the pipe of its console is full.
+    this.spawn(['asterisk', '-f', '-U', 'asterisk', '-G', 'asterisk']).stdout!.resume()
     await until(() =>
       this.run('asterisk -rx "core waitfullybooted"').then(
         (text) => text.includes('fully booted'),
