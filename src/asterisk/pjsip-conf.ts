@@ -1,3 +1,4 @@
+import { isIP } from 'node:net'
 import { addressText, type AsteriskSettings } from './settings.ts'
 
 /** Asterisk repeats its last publication after this time without a change. */
@@ -53,18 +54,21 @@ auth_type=userpass
 username=${escaped(credentials.username)}
 password=${escaped(credentials.password)}
 `
-  return `
-[${name}]
-type=endpoint
-identify_by=ip
-message_context=${name}-switch${credentials === undefined ? '' : `\nauth=${name}-auth`}
-
+  // Asterisk would look up a name only once, and a container changes its address.
+  const hasAddress = isIP(settings.sipListen.host) > 0
+  const identify = `
 ; Of all sections that match an address, Asterisk takes the one whose name comes first.
 [0-${name}-identify]
 type=identify
 endpoint=${name}
 match=${matchOf(settings)}
-${auth}`
+`
+  return `
+[${name}]
+type=endpoint
+identify_by=${hasAddress ? 'ip' : 'username'}
+message_context=${name}-switch${credentials === undefined ? '' : `\nauth=${name}-auth`}
+${hasAddress ? identify : ''}${auth}`
 }
 
 /** The same endpoint for pjsip_wizard.conf. Asterisk reads that file also when it takes its endpoints from a database. */

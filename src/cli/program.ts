@@ -14,6 +14,7 @@ import { complete, completionScripts, isHarmless } from './completion.ts'
 import type { Finding } from './conf-file.ts'
 import { configurationFile, faultsError, readConfiguration, rows, sampleConf, systemConfFile, type SettingView } from './configuration.ts'
 import { Console } from './console.ts'
+import { invite, join } from './join/join.ts'
 import { manualPage } from './manual.ts'
 import { bridgeSettings, type Settings } from './settings.ts'
 import { delayRestart, systemdUnit } from './systemd.ts'
@@ -91,8 +92,26 @@ export const commands: readonly Command[] = [
     },
   },
   {
+    usage: 'invite',
+    help: 'Prints the line with which other servers join this cluster. It contains the cluster key. If there is none yet, it makes one and restarts the node.',
+    options: {
+      ...configFlag,
+      '--address <host>': 'where others reach this server, if that is a name or lies behind NAT',
+      '--yes': 'do not ask',
+    },
+    examples: ['invite', 'invite --address pbx1.example.com'],
+    run: invite,
+  },
+  {
+    usage: 'join [line...]',
+    help: 'Joins the cluster of the line that "lampfield invite" printed. Without an argument it reads the line from standard input, where other users cannot see it. It writes key and settings, restarts the node, and exits with 1 if it meets no other server.',
+    options: { ...configFlag, '--yes': 'do not ask before it leaves servers with another key' },
+    examples: ['join', 'join < invitation.txt'],
+    run: join,
+  },
+  {
     usage: 'keygen <file>',
-    help: 'Writes a new cluster key. Copy the file to all servers, and start their nodes with --key-file.',
+    help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do all this by themselves.',
     examples: ['keygen /etc/lampfield/cluster.key'],
     async run({ args: [file = ''], terminal }) {
       // Its nodes could not connect any more.
@@ -222,7 +241,7 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
 function createParser({ stdout, stderr }: Terminal, execute: (command: Command, parsed: Parser) => Promise<void>): Parser {
   const program = new Parser('lampfield')
     .description('Shares device states and message waiting between PBX servers, without a broker.')
-    .version(version, '--version')
+    .version(`${version}\nNode.js ${process.versions.node}`, '--version', 'print the versions of Lampfield and of its Node.js')
     .configureHelp({ showGlobalOptions: true })
     .configureOutput({ writeOut: (text) => stdout.write(text), writeErr: (text) => stderr.write(text.replace(/^error:/, 'lampfield:')) })
     .exitOverride()

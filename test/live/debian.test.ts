@@ -1,105 +1,23 @@
 /** The Debian package in a new Debian system without Node.js, which systemd runs. */
-import { execFile, spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { existsSync } from 'node:fs'
-import { copyFile, cp, mkdtemp, readFile, rename, rm, stat } from 'node:fs/promises'
+import { execFile } from 'node:child_process'
+import { copyFile, cp, mkdtemp, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { expect, test as anyTest, type TestContext } from 'vitest'
+import { expect, test as anyTest } from 'vitest'
 import { buildDebianPackage } from '../bundle.ts'
 import { has } from '../machine.ts'
-import { example } from '../manual/pages.ts'
+import { example, root } from '../manual/pages.ts'
 import { until } from '../wait.ts'
-import { Lan } from '../lan.ts'
+import { Lan, route } from '../lan.ts'
+import { DebianSystem, makeDebian } from './debian.ts'
 
 const test = anyTest.runIf(has('root', 'ip', 'mmdebstrap'))
 const execute = promisify(execFile)
 
-/** Enters a control group of this name. Two systems in one group would end the processes of each other. */
-const enterGroup = `set -e
-mount -t cgroup2 cgroup2 /mnt
-mkdir "/mnt/$1"
-echo 0 >"/mnt/$1/cgroup.procs"
-umount /mnt
-shift
-exec "$@"`
-
-/** Removes the group, with those that systemd made in it. */
-const removeGroup = `mount -t cgroup2 cgroup2 /mnt
-while [ -d "/mnt/$1" ]; do find "/mnt/$1" -depth -type d -exec rmdir {} + || sleep 0.1; done`
-
-/** Makes a directory the root of new namespaces, and starts its systemd. */
-const boot = `set -e
-mount --bind "$1" "$1" && cd "$1"
-mount -t proc proc proc
-mount -t sysfs sysfs sys
-mount -t cgroup2 cgroup2 sys/fs/cgroup
-mount --bind dev dev
-pivot_root . mnt && cd / && umount -l mnt
-exec env -i container=test /lib/systemd/systemd`
-
-const env = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', DEBIAN_FRONTEND: 'noninteractive' }
-
-/** Such a system. It ends with the test. */
-class DebianSystem {
-  readonly #enter: readonly string[]
-
-  private constructor(pid: string) {
-    this.#enter = ['--all', '--target', pid, 'sh', '-c']
-  }
-
-  static async start(t: TestContext, root: string, host: string): Promise<DebianSystem> {
-    const namespaces = ['--mount', '--pid', '--uts', '--ipc', '--fork', '--kill-child', 'sh', '-c', enterGroup, 'sh', host]
-    const system = ['unshare', '--cgroup', 'sh', '-c', boot, 'sh', root]
-    const outside = spawn('ip', ['netns', 'exec', host, 'unshare', ...namespaces, ...system], { stdio: 'inherit' })
-    t.onTestFinished(async () => {
-      outside.kill('SIGKILL')
-      await once(outside, 'exit')
-      await execute('unshare', ['--mount', 'sh', '-c', removeGroup, 'sh', host])
-    })
-    let pid = ''
-    await until(async () => (pid = await readFile(`/proc/${outside.pid}/task/${outside.pid}/children`, 'utf8')) !== '')
-    const debian = new DebianSystem(pid.trim())
-    await until(() => debian.shows('systemctl is-system-running', 'running'))
-    return debian
-  }
-
-  /** Resolves with the output of a shell command, and rejects if it fails. */
-  async run(command: string): Promise<string> {
-    return (await execute('nsenter', [...this.#enter, command], { env })).stdout.trim()
-  }
-
-  /** Whether a shell command succeeds, with this text in its output. */
-  shows(command: string, text: string): Promise<boolean> {
-    return this.run(command).then(
-      (output) => output.includes(text),
-      () => false,
-    )
-  }
-
-  /** Starts a shell command that runs until the system ends. Returns a function for its output so far. */
-  spawn(command: string): () => string {
-    const child = spawn('nsenter', [...this.#enter, command], { stdio: ['ignore', 'pipe', 'inherit'], env })
-    let output = ''
-    child.stdout.setEncoding('utf8').on('data', (part: string) => (output += part))
-    return () => output
-  }
-}
-
-const root = join(import.meta.dirname, '../..')
-
-/** A new Debian with systemd in this directory. It is unpacked once, until `node_modules` is removed, and then copied. */
-async function makeDebian(directory: string): Promise<void> {
-  const unpacked = join(root, 'node_modules/.cache/debian-bookworm')
-  if (!existsSync(unpacked)) {
-    const small = ['--variant=apt', '--include=adduser,systemd', '--dpkgopt=force-unsafe-io', '--dpkgopt=path-exclude=/usr/share/locale/*']
-    await execute('mmdebstrap', [...small, 'bookworm', `${unpacked}.new`])
-    await rename(`${unpacked}.new`, unpacked)
-  }
-  await execute('cp', ['--archive', unpacked, directory])
-}
+let built: Promise<string> | undefined
+const debianPackage = async (): Promise<string> => join(root, await (built ??= buildDebianPackage()))
 
 /**
  * Builds the package, `next.deb` with a higher version and another sample of the configuration, and `earlier.deb` with the scripts and the
@@ -107,7 +25,7 @@ async function makeDebian(directory: string): Promise<void> {
  */
 async function buildPackages(directory: string): Promise<void> {
   expect(example('install.md', 'npm run deb')).toBe('npm ci && npm run deb\n')
-  const file = join(root, await buildDebianPackage())
+  const file = await debianPackage()
   expect((await stat(file)).size).toBeLessThan(45_000_000)
   await copyFile(file, join(directory, 'first.deb'))
   const script = `set -e
@@ -130,7 +48,7 @@ test('a new Debian system installs, upgrades, removes and purges Lampfield', { t
   const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
   t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
   const debian = join(directory, 'root')
-  await Promise.all([makeDebian(debian), buildPackages(directory)])
+  await Promise.all([makeDebian(debian, 'bookworm'), buildPackages(directory)])
   for (const name of ['first.deb', 'next.deb', 'earlier.deb']) await rename(join(directory, name), join(debian, 'srv', name))
   // A server of release 0.1 ran here.
   await cp(join(import.meta.dirname, '../promises/data-0.1'), join(debian, 'var/lib/lampfield'), { recursive: true })
@@ -139,13 +57,13 @@ test('a new Debian system installs, upgrades, removes and purges Lampfield', { t
   const install = (name: string): Promise<string> => system.run(`apt-get install -y /srv/${name}.deb 2>&1 </dev/null`)
 
   const installation = example('install.md', 'apt install')
-  expect(example('README.md', 'apt install')).toBe(installation + example('asterisk.md', 'asterisk setup'))
   const first = `cd /srv && cp first.deb lampfield_1.deb && ${installation.trim()} -y 2>&1 </dev/null && rm lampfield_1.deb`
   expect(await system.run(first)).toContain('lampfield asterisk setup')
   expect(await system.run('ls /usr/share/doc/lampfield/manual')).toContain('install.md')
   expect(await system.run('systemctl is-active lampfield; systemctl is-enabled lampfield; command -v node || echo no Node.js')).toBe(
     'active\nenabled\nno Node.js',
   )
+  expect(await system.run('lampfield --version')).toMatch(/^\d+\.\d+\.\d+\nNode\.js 24\./)
   expect(await system.run('lampfield members; lampfield devices')).toMatch(/02:11:22:33:44:55[^]*Custom:door +RINGING\nCustom:night +INUSE/)
 
   // A second node of another user would have the same entity ID, and replace the states of the service.
@@ -184,6 +102,15 @@ test('a new Debian system installs, upgrades, removes and purges Lampfield', { t
   expect(await system.run('cat /etc/lampfield/lampfield.conf; ls /etc/lampfield')).toMatch(/\nname = first\n[^]*\nlampfield\.conf$/)
   await system.run('rm /etc/systemd/system/lampfield.service && systemctl daemon-reload && systemctl restart lampfield')
 
+  // An old systemd loses notifications, so it must not wait for them.
+  const manner = 'systemctl show --property Type,WatchdogUSec lampfield'
+  const old = `#!/bin/sh\n[ "$1" = --version ] && echo 'systemd 241 (241)' || exec /bin/systemctl "$@"`
+  await writeFile(join(debian, 'usr/sbin/systemctl'), old, { mode: 0o755 })
+  expect(await system.run(`dpkg-reconfigure lampfield && ${manner} && lampfield systemd`)).toMatch(
+    /^Type=simple\nWatchdogUSec=0\n[^]*Type=simple\nNotify/,
+  )
+  expect(await system.run(`rm /usr/sbin/systemctl && dpkg-reconfigure lampfield && ${manner}`)).toBe('Type=notify\nWatchdogUSec=30s')
+
   // A fault that lasts is no reason to start ten times a second.
   await system.run('systemctl stop lampfield && rm /var/lib/lampfield/store/CURRENT && systemctl start --no-block lampfield')
   await until(() => system.shows('journalctl --unit lampfield', 'the store in /var/lib/lampfield/store is damaged'))
@@ -191,4 +118,56 @@ test('a new Debian system installs, upgrades, removes and purges Lampfield', { t
   expect(await system.run('systemctl show --property NRestarts --value lampfield')).toBe('0')
   await system.run('apt-get purge -y lampfield')
   expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
+})
+
+test('three servers on two networks share lamps after four commands, and a stranger gets nothing', { timeout: 900_000 }, async (t) => {
+  const lans = ['203.0.113', '198.51.100'].map((network) => new Lan(t, 2, (number) => `${network}.${number}/24`))
+  route(t, lans)
+  const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
+  t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
+  const file = await debianPackage()
+  const [install, invite, joinLine, setUp] = example('README.md', 'apt install')
+    .split('\n')
+    .map((line) => line.replace(/ *#.*/, '')) as [string, string, string, string]
+  expect(example('security.md', 'lampfield invite') + example('security.md', 'lampfield join')).toBe(`${invite}\n${joinLine}\n`)
+  expect(example('asterisk.md', 'asterisk setup')).toBe(`${setUp}\n`)
+
+  const systems: DebianSystem[] = []
+  for (const [index, host] of lans.flatMap(({ hosts }) => hosts).entries()) {
+    const debian = join(directory, `pbx${index + 1}`)
+    await makeDebian(debian, 'bullseye', 'asterisk')
+    await copyFile(file, join(debian, 'srv/lampfield_1.deb'))
+    await writeFile(join(debian, 'etc/hostname'), `pbx${index + 1}`)
+    // A PBX with phones on pjsip.
+    await writeFile(join(debian, 'etc/asterisk/pjsip.conf'), '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n')
+    await writeFile(join(debian, 'etc/asterisk/modules.conf'), '[modules]\nautoload = yes\nnoload = chan_sip.so\n')
+    await writeFile(join(debian, 'etc/asterisk/extensions.conf'), '[default]\nexten => 100,hint,Custom:door\n')
+    const system = await DebianSystem.start(t, debian, host)
+    await system.run(`cd /srv && ${install} -y </dev/null`)
+    systems.push(system)
+  }
+  const [first, second, far, stranger] = systems as [DebianSystem, DebianSystem, DebianSystem, DebianSystem]
+  await stranger.run("sed -i 's/^admit = known/peer = 203.0.113.1/' /etc/lampfield/lampfield.conf && systemctl restart lampfield")
+  await stranger.run('lampfield set Custom:night INUSE')
+  await until(() => first.shows('journalctl --unit lampfield', '198.51.100.2 was refused'))
+
+  // The first two have met without a key.
+  await until(() => first.shows('lampfield members', 'pbx2'))
+  expect(await first.run(`echo n | ${invite} 2>&1 || ls /etc/lampfield`)).toMatch(/without a key: pbx2\.[^]*\nlampfield\.conf$/)
+  const line = await first.run(`echo y | ${invite}`)
+  expect(await second.run(`echo ${line} | ${joinLine}`)).toContain('met pbx1.')
+  expect(await far.run(`${joinLine} ${line}`)).toMatch(/met pbx1/)
+  expect(await far.run('stat -c "%U %a" /etc/lampfield/cluster.key /etc/lampfield/lampfield.conf')).toBe('lampfield 600\nroot 644')
+  for (const system of [first, second, far]) await system.run(`${setUp} --yes`)
+
+  await far.run('asterisk -rx "devstate change Custom:door INUSE"')
+  for (const system of [first, second]) await until(() => system.shows('asterisk -rx "core show hints"', 'State:InUse'))
+  await until(() => first.shows('lampfield check --others 2', 'all agree'))
+  await until(() => first.shows('journalctl --unit lampfield', '198.51.100.2 tried to connect without the cluster key'))
+  expect(await stranger.run('lampfield get Custom:door')).toBe('INVALID')
+  expect(await first.run('lampfield get Custom:night')).toBe('INVALID')
+
+  // A server that cannot meet the others says why.
+  lans[1]!.unplug(lans[1]!.hosts[1]!)
+  expect(await stranger.run(`${joinLine} ${line} || echo failed`)).toMatch(/met no other one[^]*203\.0\.113\.1[^]*stands alone[^]*failed$/)
 })
