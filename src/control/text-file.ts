@@ -65,6 +65,7 @@ function decodeText(bytes: Uint8Array): TextFile {
   const encoding = encodingOf(bytes)
   const legacyLines = new Set<number>()
   let text = new TextDecoder(encoding).decode(bytes)
+  if (text.includes('\0')) throw new Error('it is not a text file: see whether the path is right')
   // Text that was pasted into an old file can differ from it, so each line is read for itself.
   if (encoding === 'utf-8' && text.includes('\ufffd')) {
     const lines = Buffer.from(bytes).toString('latin1').replaceAll(/\r\n?/g, '\n').split('\n')

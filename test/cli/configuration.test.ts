@@ -135,6 +135,7 @@ test('a file far above what people write is refused by its name, and 100,000 hin
   expect(faultsOf('[general]\nkey_file = huge')).toEqual([expect.stringContaining(`${huge} cannot be read: it has more than 16 MB`)])
   expect(() => readTokenFile(huge)).toThrow(`${huge} cannot be read: it has more than 16 MB`)
   expect(faultsOf('x\n'.repeat(200_001))).toEqual([expect.stringContaining('more than 200,000 lines')])
+  expect(faultsOf('\x7fELF\x02\0\0\x1b[2J')).toEqual([expect.stringContaining('not a text file')])
   const hints = Array.from({ length: 100_000 }, (_, number) => `hint = ${number}@default, PJSIP/${number}&Custom:DND${number}`)
   expect(read(`[hints]\n${hints.join('\n')}`).settings.hints.hint).toHaveLength(100_000)
 })
