@@ -11,8 +11,8 @@ import { startPbxServers, type PbxServer } from './server.ts'
 
 const berlin: FreepbxOptions = {
   extensions: [100, 101, 102, 110, 120],
-  phones: [100, 101, 110, 120, 99_101, 5001],
-  devices: { 101: [99_101, 5001] },
+  phones: [100, 101, 102, 110, 120, 99_101, 5001, 5002],
+  devices: { 101: [99_101, 5001, 5002] },
   sister: '10.77.0.2',
   routes: { _2XX: [3] },
 }
@@ -44,6 +44,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
       }
       for (const number of options.phones!) phones.set(number, await Phone.plug(server, number))
     }
+    await a.console('database put DEVICE 5002/type adhoc')
     await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
   })
   afterEach(hangUp)
@@ -56,6 +57,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
       await expect.poll(lamp).toBe('early')
       await hangUp()
     }
+    // Another user can log in at the adhoc device 5002 at any time.
+    expect(await a.run('lampfield settings')).toMatch(/user +101, PJSIP\/5001 /)
     expect((await b.manager.action('ExtensionState', { Exten: '701', Context: 'from-internal' }))['Hint']).toBe('park:701@parkedcalls')
   })
 
@@ -116,24 +119,22 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
   describe('a queue with an agent of the other server', () => {
     const shows = (state: string): Promise<void> =>
       until(async () => /Ann .*/.exec(await a.console('queue show 400'))![0].includes(state), 20_000)
-    /** Her colleagues on the first server ring in each case. */
-    async function isRung(): Promise<boolean> {
+    async function isRung(): Promise<void> {
       void phone(100).dial('400')
-      await until(() => phone(110).isRinging)
-      const rings = await until(() => phone(200).isRinging, 2000).then(
-        () => true,
-        () => false,
-      )
+      await until(() => phone(200).isRinging, 20_000)
       await hangUp()
-      return rings
     }
     async function followsPauses(): Promise<void> {
       await phone(200).dial('*46')
       await shows('In use')
-      expect(await isRung()).toBe(false)
+      void phone(100).dial('400')
+      // The queue rings all its agents at once.
+      await until(() => phone(110).isRinging)
+      await during(1000, () => !phone(200).isRinging)
+      await hangUp()
       await phone(200).dial('*46')
       await shows('Not in use')
-      expect(await isRung()).toBe(true)
+      await isRung()
     }
 
     beforeAll(async () => {
@@ -143,11 +144,18 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
 
     test('does not ring her while she pauses', followsPauses)
 
+    test('follows her after a new setup, and after "Apply Config"', async () => {
+      await a.run('lampfield asterisk setup')
+      await followsPauses()
+      await a.run('touch /etc/asterisk/queues.conf; asterisk -rx "core reload"')
+      await followsPauses()
+    })
+
     test('rings her while either node is down', async () => {
       for (const server of [a, b]) {
         await server.run('systemctl stop')
         await until(async () => (await a.device('PJSIP/200')) === 'INVALID')
-        expect(await isRung()).toBe(true)
+        await isRung()
         await server.run('systemctl start')
         await until(async () => (await a.device('PJSIP/200')) === 'NOT_INUSE')
       }

@@ -42,6 +42,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
   }
   async function write(files: Files): Promise<void> {
     for (const [name, content] of Object.entries(files)) {
+      if (name.startsWith('../')) await server.run('mkdir /etc/lampfield')
       await (content === undefined ? server.run(`rm /etc/asterisk/${name}`) : server.write(`/etc/asterisk/${name}`, content))
     }
   }
@@ -109,6 +110,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
     ['a wildcard that includes its file', { 'pjsip.conf': `${udp}#include pjsip_*.conf\n`, 'pjsip_phones.conf': phones }],
     ['Asterisk on the port of the node', { 'pjsip.conf': transport('udp', '0.0.0.0:5070') + phones }],
     ['endpoints in a database', realtime()],
+    ['a database, and a password', { ...realtime(), '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n' }],
     [
       'access lists, and a trunk for all addresses',
       {
@@ -197,6 +199,14 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
     expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
   })
 
+  test('the status names an access list that was added later', async () => {
+    await begin({})
+    await server.run('lampfield asterisk setup --yes')
+    await server.run(`printf '[strict]\\ntype=acl\\ndeny=127.0.0.64/26\\n' >>/etc/asterisk/pjsip.conf`)
+    await server.console('module reload res_pjsip.so')
+    expect(await attempt('lampfield asterisk status')).toMatch(/pjsip.conf: add "permit=127.0.0.70" to \[strict\][^]*exit 1$/)
+  })
+
   test('mends a second reading of its file, and a node that has taken the port of Asterisk', async () => {
     await begin({})
     await server.run('lampfield asterisk setup --yes')
@@ -224,7 +234,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
     expect(await output).toMatch(/has restored all files.\nproblem: The setup was interrupted/)
     await isRestored()
 
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/has restored all files[^]*127.0.0.70.* did not pass ACL[^]*exit 1$/)
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /has restored all files[^]*127.0.0.70.* did not pass ACL[^]*firewall.conf.*permit=127.0.0.70[^]*exit 1$/,
+    )
     await isRestored()
   })
 })

@@ -66,7 +66,8 @@ export async function planAddresses(site: Site, node: NodeConf, held: string | u
   const best = asteriskSource === undefined ? nearest(usable) : named(usable, settings)
   if (best !== undefined) {
     const asterisk = asteriskSource === undefined ? { host: best.host.replace('0.0.0.0', '127.0.0.1'), port: best.port } : settings.asterisk
-    return { sipListen, asterisk, transport: new Set([...usable, ...running]).size > 1 ? best.name : undefined, transportConf: '' }
+    const hasChoice = [...usable, ...running].some((other) => other !== best && isIPv6(other.host) === isIPv6(best.host))
+    return { sipListen, asterisk, transport: hasChoice ? best.name : undefined, transportConf: '' }
   }
   if (asteriskSource !== undefined)
     site.obstacles.push(`${asteriskSource}: Asterisk has no UDP transport at ${addressText(settings.asterisk)}. Remove this setting.`)

@@ -16,6 +16,13 @@ function passAccessLists(site: Site, node: Address): void {
   const global = sectionsOfType(site.conf('pjsip.conf'), 'acl')
   const names = global.flatMap(({ variables }) => variables.filter(({ name }) => name === 'acl').flatMap(({ value }) => itemsOf(value)))
   const lists = [...global, ...site.conf('acl.conf').sections.filter(({ name }) => names.includes(name))]
+  const elsewhere = site
+    .conf('sorcery.conf')
+    .sections.flatMap(({ variables }) => variables.filter(({ name, value }) => name === 'acl' && !value.startsWith('config,pjsip.conf')))
+  for (const { value, place } of elsewhere)
+    site.suspects.push(`Asterisk takes access lists from ${value} (${placeText(place)}): end each of them with "permit=${node.host}".`)
+  for (const unknown of names.filter((name) => !lists.some((list) => list.name === name)))
+    site.suspects.push(`The access list ${unknown} is not in acl.conf. If it is in a database, end it with "permit=${node.host}".`)
   const denies = ({ variables }: Section): boolean => {
     const rules = variables.filter(({ name }) => name === 'permit' || name === 'deny')
     const negated = (item: string): string => (item.startsWith('!') ? item.slice(1) : `!${item}`)

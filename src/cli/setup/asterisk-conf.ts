@@ -57,13 +57,14 @@ export const isTrue = (value = ''): boolean => /^(yes|true|y|t|1|on)$/i.test(val
 /** A file that does not exist has no sections. */
 export function readAsteriskConf(draft: Draft, directory: string, name: string): AsteriskConf {
   const sections: Section[] = []
+  const byName = new Map<string, Section[]>()
   const templates = new Set<Section>()
   const files: string[] = []
   const faults: string[] = []
   let isComplete = true
 
   function begin(title: string, options: readonly string[], place: Place): Section {
-    const named = (wanted: string): Section[] => sections.filter((section) => section.name.toLowerCase() === wanted.toLowerCase())
+    const named = (wanted: string): Section[] => byName.get(wanted.toLowerCase()) ?? []
     const lacks = (what: string): void => {
       if (isComplete) faults.push(`${placeText(place)} needs a section [${what}] above it: add that section, or remove this one.`)
     }
@@ -82,6 +83,7 @@ export function readAsteriskConf(draft: Draft, directory: string, name: string):
       }
     }
     sections.push(section)
+    byName.set(title.toLowerCase(), [...named(title), section])
     return section
   }
 

@@ -122,17 +122,17 @@ export async function extensionsOf(context: string): Promise<Extension[]> {
   }))
 }
 
-/** Begins to follow Asterisk's logs. The result quotes the last complaints since then that contain one of some words. */
-export async function followLogs(): Promise<(words: readonly string[]) => string[]> {
+/** Begins to follow Asterisk's logs, `backBytes` before their end. The result quotes the last complaints that contain one of some words. */
+export async function followLogs(backBytes: number): Promise<(words: readonly string[]) => string[]> {
   const sizeOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.size ?? 0
   const files = (await asterisk('logger show channels')).match(/^\/\S+(?= +File)/gm) ?? []
-  const begins = files.map(sizeOf)
+  const begins = files.map((file) => Math.max(0, sizeOf(file) - backBytes))
   return (words) => {
     const lines = files.flatMap((file, index) => readPart(file, begins[index]!, sizeOf(file)).split('\n'))
     const complaints = lines.flatMap((line) => /\b(?:NOTICE|WARNING|ERROR)\[\S* (.*)/.exec(line)?.slice(1) ?? [])
     const telling = complaints.filter((text) => words.some((word) => text.includes(word)))
     // Each request has another Call-ID.
-    return [...new Set(telling.map((text) => text.replace(/ \(callid: [^)]*\)/, '')))].slice(-quotesMax)
+    return [...new Set(telling.map((text) => `Asterisk logs: ${text.replace(/ \(callid: [^)]*\)/, '')}`))].slice(-quotesMax)
   }
 }
 

@@ -5,10 +5,12 @@ import { LampfieldError } from '../../model/error.ts'
 import type { Flags } from '../configuration.ts'
 import { NodeConf } from './node-conf.ts'
 import { makePlan } from './plan.ts'
-import { survey } from './running.ts'
+import { followLogs, survey } from './running.ts'
 
 /** The node already says so if Asterisk hangs. */
 const consoleMaxMs = 5000
+/** A refused node asks every few seconds, so the reason stands this near the end of the log. */
+const recentBytes = 50_000
 
 export async function asteriskStatus(client: ControlClient, flags: Flags, env: NodeJS.ProcessEnv): Promise<BridgeStatus> {
   if (flags['node'] !== undefined) return client.asterisk()
@@ -24,7 +26,7 @@ export async function asteriskStatus(client: ControlClient, flags: Flags, env: N
 async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: NodeJS.ProcessEnv): Promise<string[]> {
   try {
     const node = new NodeConf(flags, env)
-    const isWell = status !== undefined && status.problems.length === 0 && status.entity !== null
+    const isWell = status !== undefined && status.problems.length === 0
     // A connection that was made by hand, and works, need not be what the setup would make.
     if (isWell && !node.isSetUp) return []
     const { site, modules } = await makePlan(await survey(consoleMaxMs), node, { held: status?.sipListen })
@@ -33,7 +35,11 @@ async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: Nod
       ...modules.map((name) => `load ${name}`),
     ]
     const again = `"lampfield asterisk setup" must run${node.isSetUp ? ' again' : ''}. Its plan: ${steps.join('. ')}.`
-    return site.obstacles.length > 0 ? site.obstacles : [...(steps.length > 0 ? [again] : []), ...(isWell ? [] : site.suspects)]
+    if (site.obstacles.length > 0) return site.obstacles
+    if (steps.length > 0) return [again]
+    if (status?.link !== 'refused') return []
+    const quote = await followLogs(recentBytes)
+    return [...quote([node.settings.sipListen.host]), ...site.suspects]
   } catch (error) {
     if (error instanceof LampfieldError || (error as NodeJS.ErrnoException).code === 'EACCES') return []
     throw error

@@ -12,11 +12,14 @@ import type { Site } from './site.ts'
 
 /** A restarted node and a reloaded Asterisk know each other within some seconds. */
 const connectMaxMs = 30_000
+/** Within this time the node has asked three times. An Asterisk that still refuses it will go on doing so. */
+const refusedMaxMs = 12_000
 /** Where systemd does not run the node, a person restarts it. */
 const byHandMaxMs = 60_000
 /** systemd itself waits for 90 seconds. */
 const systemdMaxMs = 100_000
 
+const interrupted = 'The setup was interrupted.'
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
 export class Transaction {
@@ -36,7 +39,7 @@ export class Transaction {
   /** Connects Asterisk with its node. Resolves with the causes of a failure, after it has restored everything. */
   async connect(plan: Plan): Promise<string[]> {
     const { host } = plan.settings.sipListen
-    const quote = await followLogs()
+    const quote = await followLogs(0)
     const held = (await this.#status().catch(() => undefined))?.sipListen
     return this.#guarded(async () => {
       // The node can hold a port that a transport of Asterisk waits for.
@@ -44,14 +47,14 @@ export class Transaction {
       this.#site.draft.apply()
       for (const module of plan.modules) await asterisk(`module load ${module}`)
       await this.#reload()
-      let causes = await this.#losses(plan)
+      let causes: readonly string[] = await this.#losses(plan)
       if (causes.length === 0) {
         this.#interrupt.signal.throwIfAborted()
         await this.#systemctl('restart')
         causes = await this.#waitForStates(plan)
       }
       if (causes.length === 0) return []
-      const quotes = quote([plan.settings.name, host, 'pjsip.conf', ...plan.modules]).map((line) => `Asterisk logs: ${line}`)
+      const quotes = quote([plan.settings.name, host, 'pjsip.conf', ...plan.modules])
       return [...causes, ...quotes, ...this.#site.suspects]
     })
   }
@@ -72,13 +75,13 @@ export class Transaction {
   /** Runs steps that resolve with the causes of their failure. An error or Ctrl-C is such a cause too. */
   async #guarded(steps: () => Promise<string[]>): Promise<string[]> {
     const nodeRan = await this.#nodeRuns()
-    const interrupt = (): void => this.#interrupt.abort(new LampfieldError('aborted', 'The setup was interrupted.'))
+    const interrupt = (): void => this.#interrupt.abort()
     const restore = (): void => this.#site.draft.restore()
     for (const signal of signals) process.on(signal, interrupt)
     // The program ends at once when its terminal is gone.
     process.on('exit', restore)
     try {
-      const causes = await steps().catch((error: Error) => [error.message])
+      const causes = await steps().catch((error: Error) => [this.#interrupt.signal.aborted ? interrupted : error.message])
       if (causes.length > 0) await this.#rollBack(nodeRan, (error) => void causes.push(error.message))
       return causes
     } finally {
@@ -87,11 +90,20 @@ export class Transaction {
     }
   }
 
-  /** No step is left out because an earlier one failed. */
+  /** The files are restored also if Asterisk or systemd do not answer. */
   async #rollBack(nodeRan: boolean, failed: (error: Error) => void): Promise<void> {
     const keeper = this.#keeper
     if (keeper === 'systemd') await this.#systemctl('stop').catch(failed)
-    this.#site.draft.restore()
+    try {
+      this.#site.draft.restore()
+    } catch (cause) {
+      const remedy = 'Remove the cause, and run the setup again, or with --undo'
+      throw new LampfieldError(
+        'data-directory-unusable',
+        `The setup failed, and cannot restore all files: ${(cause as Error).message}. ${remedy}.`,
+        { cause },
+      )
+    }
     await this.#reload().catch(failed)
     if (keeper === 'systemd' && nodeRan) await this.#systemctl('start').catch(failed)
   }
@@ -134,17 +146,18 @@ export class Transaction {
     return [`Asterisk has not loaded ${lost.slice(0, 5).join(', ')}. If sorcery.conf has changed since it started, restart Asterisk.`]
   }
 
-  /** Waits until Asterisk has accepted the node and has reported to it. Resolves with the problems if it does not. */
-  async #waitForStates({ settings }: Plan): Promise<string[]> {
-    let problems: string[] = []
+  /** Waits until a state has gone from the node to Asterisk and back. Resolves with the problems if none does. */
+  async #waitForStates({ settings }: Plan): Promise<readonly string[]> {
+    let problems: readonly string[] = []
+    const refusedUntilMs = Date.now() + refusedMaxMs
     await this.#becomesTrue(async () => {
-      try {
-        const status = await this.#status()
-        const isOld = status.sipListen !== addressText(settings.sipListen)
-        const silence = status.entity === null ? ['Asterisk has not reported its states.'] : []
-        problems = isOld ? ['The node runs with another configuration.'] : status.problems.length > 0 ? [...status.problems] : silence
-      } catch (error) {
-        problems = [(error as Error).message]
+      const status = await this.#status().catch((error: Error) => error)
+      if (status instanceof Error) problems = [status.message]
+      else if (status.sipListen !== addressText(settings.sipListen)) problems = ['The node runs with another configuration.']
+      else if (status.problems.length === 0) problems = status.roundTrip ? [] : ['Asterisk has not reported its states.']
+      else {
+        problems = status.problems
+        return status.link === 'refused' && this.#keeper === 'systemd' && Date.now() > refusedUntilMs
       }
       return problems.length === 0
     })
