@@ -1,6 +1,7 @@
 /** Connects a node with the local Asterisk: its own states become entries of this node, and it is told the entries of all others. */
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { dockerAddresses } from '../cluster/network/identity.ts'
+import { limits } from '../cluster/network/limits.ts'
 import type { Node } from '../cluster/node.ts'
 import type { DeviceState } from '../model/device-state.ts'
 import type { EntityId } from '../model/entity-id.ts'
@@ -29,8 +30,8 @@ const stoodStillMs = 2000
 /** Asterisk repeats each publication within its lifetime. After so many lifetimes without one it has lost them, and is asked again. */
 const lifetimesMax = 2.5
 
-/** A node that starts must find the others within this time. Until then it switches off no lamp in Asterisk. */
-const settleMs = 5000
+/** A node that starts switches off no lamp in Asterisk until it has joined, within these times. Servers behind slow lines need long. */
+const settleMs = { least: 5000, most: 2 * limits.silenceMs(limits.slowestMs) }
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
 const savedMaxMs = 60_000
@@ -153,7 +154,10 @@ export class Bridge {
     this.#links['asterisk-devicestate'].start(this.#devices)
     this.#links['asterisk-mwi'].start(this.#mailboxes)
     this.#heardMs = this.#tickedMs = this.#clock.now()
+    const startedAt = this.#clock.now()
     const settle = (): void => {
+      if (!this.#options.node.hasJoined() && this.#clock.now() < startedAt + settleMs.most)
+        return void this.#timers.push(this.#clock.after(tickMs, settle))
       this.#devices.settle()
       this.#mailboxes.settle()
     }
@@ -161,7 +165,7 @@ export class Bridge {
     this.#timers = [
       every(this.#clock, tickMs, () => void this.#tick()),
       every(this.#clock, retryMs, retry),
-      this.#clock.after(settleMs, settle),
+      this.#clock.after(settleMs.least, settle),
     ]
   }
 

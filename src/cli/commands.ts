@@ -68,6 +68,8 @@ export const queries: readonly Command[] = [
         ENTRIES: ({ entries }) => entries,
         // Release 0.2.0 does not tell it.
         VERSION: ({ version }) => version ?? '-',
+        DISTANCE: ({ status, distance = '-' }) => (status === 'self' ? '-' : distance),
+        PATIENCE: ({ status, silenceMaxMs }) => (status === 'self' || silenceMaxMs === undefined ? '-' : durationText(silenceMaxMs)),
       })
       const alarms = Array.from(new Set(members.flatMap(({ alarms }) => alarms)), (alarm) => paint(output, `alarm: ${alarm}`, 'red'))
       const open = keyed ? [] : [paint(output, `cluster "${cluster}" is open: everyone on the network can join and write`, 'yellow')]

@@ -7,11 +7,11 @@ import { copyOf, refusalOf } from '../model/value.ts'
 import { hostOf } from './network/address.ts'
 import { isPrivate } from './network/admission.ts'
 import { pause, type Clock } from './environment.ts'
-import { isComplete, type Description, type Member } from './membership/member.ts'
+import { isComplete, placeOf, type Description, type Member } from './membership/member.ts'
 import type { NodeStore } from './storage/node-store.ts'
 import type { Diagnosis } from './membership/diagnosis.ts'
 import { conflicts } from './membership/election.ts'
-import { isLive, type MemberStatus } from './membership/failure-detector.ts'
+import type { MemberStatus } from './membership/failure-detector.ts'
 import type { Memberlist } from './membership/memberlist.ts'
 import type { AntiEntropy } from './replication/anti-entropy.ts'
 import { fullMembers } from './replication/entry-limit.ts'
@@ -27,21 +27,14 @@ const confirmMs = 2000
 /** The time of a message can look like a difference of clocks on a busy machine. */
 const clockMaxMs = 5000
 
-/** A node that has met no other one after this time is the first of its cluster. */
-const aloneMs = 3000
-
 export class Inspector {
   /** The first name that the limit of entries refused. */
   refusedName: string | undefined
 
-  #hasJoined = false
-  /** When this node was ready to meet others. */
-  startedAt = Number.POSITIVE_INFINITY
-
   constructor(
     readonly replica: Replica,
     readonly memberlist: Memberlist,
-    readonly antiEntropy: Pick<AntiEntropy, 'sync' | 'isSyncing'>,
+    readonly antiEntropy: Pick<AntiEntropy, 'sync'>,
     readonly diagnosis: Pick<Diagnosis, 'reasons'>,
     readonly store: Pick<NodeStore, 'fault'>,
     readonly clock: Clock,
@@ -56,22 +49,6 @@ export class Inspector {
       .sort((a, b) => rankOf(a) - rankOf(b) || (a.name + a.entity < b.name + b.entity ? -1 : 1))
   }
 
-  /** Whether this node knows what the others know, or has met no other node. Once true it stays true. */
-  hasJoined(): boolean {
-    this.#hasJoined ||= this.#hasCaughtUp(this.clock.now() < this.startedAt + aloneMs)
-    return this.#hasJoined
-  }
-
-  #hasCaughtUp(isEarly: boolean): boolean {
-    const members = this.memberlist.all().filter(({ isIgnored }) => !isIgnored)
-    const known = new Set(members.filter((member) => member.feed.isActive && isComplete(member)).map(({ feed }) => feed.entity))
-    // At first also those that discovery found, or that others passed on. Later these have ended, or cannot be reached.
-    const others = members.filter(
-      (member) => member !== this.memberlist.self && (member.status === undefined ? isEarly || member.isConnected : isLive(member)),
-    )
-    return (!isEarly || (others.length > 0 && !this.antiEntropy.isSyncing)) && others.every(({ feed }) => known.has(feed.entity))
-  }
-
   /** Of all live members that publish a channel, the one that started first. */
   leader(channel: string, servers: number): MemberView | undefined {
     const isPublisher = ({ feed, description }: Member): boolean =>
@@ -79,7 +56,7 @@ export class Inspector {
     const members = this.#members().filter(isPublisher)
     const hasMajority = 2 * members.filter(({ status }) => status === 'alive').length > servers
     const [first] = members.sort((a, b) => a.description!.incarnation - b.description!.incarnation || (a.peer < b.peer ? -1 : 1))
-    return first !== undefined && hasMajority && this.hasJoined() ? this.#view(first, this.alarms()) : undefined
+    return first !== undefined && hasMajority ? this.#view(first, this.alarms()) : undefined
   }
 
   /** The status of an entity: that of its node that counts, or of the newest one. */
@@ -197,6 +174,12 @@ export class Inspector {
           `set both by NTP. Of two changes that cross each other, the wrong one can win.`
         alarms.push({ kind: 'clock-differs', entity, sentence })
       }
+      if ((description.heartbeatMs ?? memberlist.minHeartbeatMs) !== memberlist.minHeartbeatMs) {
+        const sentence =
+          `heartbeat_ms is ${description.heartbeatMs} on ${placeOf(member)}, and ${memberlist.minHeartbeatMs} on this server: give all servers the same. ` +
+          'Each one drops a silent server by its own.'
+        alarms.push({ kind: 'heartbeat-differs', entity, sentence })
+      }
       for (const { channel, rule } of description.channels) {
         const ownRule = rules.find((role) => role.channel === channel)?.rule ?? rule
         if (ownRule === rule) continue
@@ -279,6 +262,7 @@ export class Inspector {
     const now = this.clock.now()
     const isSelf = feed === this.replica.own
     const { entity, name, incarnation, addresses, channels, facts = {} } = description!
+    const farMs = this.memberlist.detector.farMs(health)
     return {
       entity,
       name,
@@ -291,6 +275,8 @@ export class Inspector {
       statusForMs: Math.round(now - health.statusAt),
       heardAgoMs: isSelf ? 0 : Math.round(now - health.heardAt),
       roundTripMs: member.roundTripMs,
+      distance: farMs > 0 ? 'far' : 'near',
+      silenceMaxMs: Math.round(this.memberlist.detector.silenceMs(farMs)),
       complete: isComplete(member),
       entries: isSelf ? this.replica.own.entryCount : member.entries,
       alarms: alarms.filter((alarm) => alarm.entity === entity).map(({ sentence }) => sentence),
@@ -364,10 +350,3 @@ const rankOf = ({ status }: MemberView): number => Number(status !== 'self')
 /** Whether people mean this member by a name or an entity ID. */
 export const isNamed = ({ description }: Member, server: string): boolean =>
   [description?.name, description?.entity].some((name) => name?.toLowerCase() === server.toLowerCase())
-
-/** Names a member in a sentence. */
-function placeOf({ peer, description, addresses }: Member): string {
-  const [address] = description?.addresses ?? addresses
-  const name = description?.name ?? `the node ${peer}`
-  return address === undefined ? name : `${name} (${hostOf(address)})`
-}

@@ -24,6 +24,8 @@ import { Memberlist } from './membership/memberlist.ts'
 import { AntiEntropy } from './replication/anti-entropy.ts'
 import { hasRoom } from './replication/entry-limit.ts'
 import { keysOnlyOf, tidyUnset } from './replication/lasting.ts'
+import { describeSite } from './membership/sites.ts'
+import { Readiness } from './readiness.ts'
 import { Replica } from './replication/replica.ts'
 import { Replicator } from './replication/replicator.ts'
 import type { Stored } from './feed/segment.ts'
@@ -89,6 +91,7 @@ interface Running {
   readonly replica: Replica
   readonly replicator: Replicator
   readonly antiEntropy: AntiEntropy
+  readonly readiness: Readiness
   readonly inspector: Inspector
   /** Aborted when the node stops. */
   readonly ending: AbortController
@@ -199,7 +202,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       await this.#restore(running)
       await prepare?.()
       if (signal?.aborted !== true) await this.#join(running)
-      running.inspector.startedAt = this.#settings.clock.now()
+      running.readiness.startedAt = this.#settings.clock.now()
       if (signal?.aborted === true) throw aborted(signal)
       this.#status = 'running'
       this.#settings.log.info(`${this.name} joined the cluster ${this.cluster} as ${running.entity}`, { addresses: this.addresses() })
@@ -362,11 +365,16 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   }
 
   /**
-   * Waits until this node has joined: until it knows what the others know, or has met no other node within three seconds. Then waits until all
-   * reachable members show the same cluster state, and resolves with the comparison.
+   * Whether this node knows what the others know, or has met no other node: within three seconds, or within the time that the lines to its peers
+   * and to the far servers of its last run need. Once true it stays true.
    */
+  hasJoined(): boolean {
+    return this.#active.readiness.hasJoined()
+  }
+
+  /** Waits until this node has joined, and then until all reachable members show the same cluster state. Resolves with the comparison. */
   async settled({ signal }: WaitOptions = {}): Promise<CheckReport> {
-    await this.until(() => this.#active.inspector.hasJoined(), { signal })
+    await this.until(() => this.hasJoined(), { signal })
     for (;;) {
       const report = await this.check({ signal })
       if (report.members.every(({ verdict }) => verdict !== 'differs')) return report
@@ -389,7 +397,8 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
    * before this node has joined, and while it cannot see a majority of `servers`. During a partition two servers can lead for some seconds.
    */
   leader(reference: ChannelReference, { servers = 1 }: LeaderOptions = {}): MemberView | undefined {
-    return this.#active.inspector.leader(this.#published(reference).channel.name, servers)
+    const leader = this.#active.inspector.leader(this.#published(reference).channel.name, servers)
+    return this.hasJoined() ? leader : undefined
   }
 
   /**
@@ -565,6 +574,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     })
     const replicator = new Replicator(own, replica, memberlist, detector, network, clock)
     const antiEntropy = new AntiEntropy(replica, replicator, memberlist, network, clock)
+    const readiness = new Readiness(memberlist, dialler, antiEntropy, store, clock)
     const inspector = new Inspector(
       replica,
       memberlist,
@@ -574,7 +584,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       clock,
       !this.keyed && this.#settings.admit !== 'known',
     )
-    const parts = { store, network, memberlist, detector, dialler, diagnosis, replica, replicator, antiEntropy, inspector }
+    const parts = { store, network, memberlist, detector, dialler, diagnosis, replica, replicator, antiEntropy, readiness, inspector }
     return { ...parts, entity: '', incarnation: 0, ending: new AbortController() }
   }
 
@@ -584,13 +594,16 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     await network.start(replicator.own.identity, {
       onMessage: (data, neighbour) => replicator.hear(data, neighbour),
       onRequest: (peer, data) => antiEntropy.respond(peer, data),
-      onConnect: (peer) => {
-        memberlist.connected(peer)
+      onConnect: (peer, handshakeMs) => {
+        memberlist.connected(peer, handshakeMs)
         antiEntropy.fetch(peer)
+        // The servers behind a far one have missed this node for long.
+        if (memberlist.get(peer).health.link!.isFar) replicator.commitSoon()
       },
       onDisconnect: (peer, host) => memberlist.disconnected(peer, host),
       onDiscover: (peer, addresses) => dialler.found(peer, addresses),
-      onGreeting: (peer, isAck) => memberlist.hearProbe(peer, isAck),
+      onGreeting: (peer, isAck, roundTripMs) => memberlist.hearProbe(peer, isAck, roundTripMs),
+      onData: (peer) => detector.heardData(peer),
       onObstacle: (obstacle) => diagnosis.note(obstacle),
       knownAddresses: () => [
         ...this.#settings.peers,
@@ -641,12 +654,22 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   }
 
   #describe({ memberlist, replicator, network, entity, incarnation }: Running): void {
-    const { entityId, storage, dataDirectory } = this.#settings
+    const { entityId, storage, dataDirectory, heartbeatMs } = this.#settings
     const forgets = memberlist.forgotten()
     // Without any of these, the next start is another entity.
     const isTemporary = entityId === undefined && storage === undefined && dataDirectory === undefined
     const [channels, addresses, facts] = [this.#roles(), network.addresses(), this.#facts()]
-    const about = { entity, name: this.name, incarnation, channels, addresses, facts, isTemporary }
+    const about = {
+      entity,
+      name: this.name,
+      incarnation,
+      channels,
+      addresses,
+      facts,
+      isTemporary,
+      heartbeatMs,
+      ...describeSite(memberlist.self, memberlist.live()),
+    }
     replicator.describe(forgets.length === 0 ? about : { ...about, forgets })
   }
 
@@ -661,6 +684,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     const known = new Set(memberlist.all().map(({ feed }) => feed.entity))
     for (const entity of this.#reported.keys()) if (!known.has(entity)) this.#reported.delete(entity)
     store.keepAddresses(memberlist.connections().flatMap(({ description }) => description?.addresses ?? []))
+    running.readiness.keepFar()
     antiEntropy.tick()
   }
 

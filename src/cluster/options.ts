@@ -58,7 +58,8 @@ export interface NodeOptions {
   readonly admit?: 'everyone' | 'known'
   /**
    * Milliseconds between two heartbeats, from 100 to 60,000. A silent node is dropped within 3 of them, whatever the size of the cluster. One that
-   * stands still for 2 of them is not. When many of n nodes fall silent together, it takes up to 2.5 + max(n, 10) / 4. Default 1000.
+   * stands still for 2 of them is not. When many of n nodes fall silent together, it takes up to 2.5 + max(n, 10) / 4. One behind a line to
+   * another site gets at least 15 s. Give all nodes the same. Default 1000.
    */
   readonly heartbeatMs?: number
   /**

@@ -23,6 +23,10 @@ export interface MemberView {
   readonly heardAgoMs: number
   /** The last measured time of a sync request and its response. Undefined without a direct connection. */
   readonly roundTripMs: number | undefined
+  /** `far`: it is behind a line to another site. */
+  readonly distance: 'near' | 'far'
+  /** For how long it can be silent before its entries cease to count. */
+  readonly silenceMaxMs: number
   /** Whether this node has all its updates. */
   readonly complete: boolean
   readonly entries: number
@@ -155,6 +159,8 @@ export interface AlarmEvent {
     | 'clock-differs'
     | 'value-refused'
     | 'open'
+    | 'stalled'
+    | 'heartbeat-differs'
   readonly entity: EntityId
   readonly sentence: string
   /** Alarms last: each one begins and ends. */

@@ -39,8 +39,8 @@ export const apiVersion = '2'
 
 /** A local node answers within milliseconds. */
 const answerMaxMs = 5000
-/** The node asks the other members for a check, and waits up to 10 s for them. */
-const checkMaxMs = 15_000
+/** The node asks the other members for a check, and waits up to a minute for a far one. */
+const checkMaxMs = 65_000
 /** The node waits two seconds for each change of a round trip, and as long for the question before it. */
 const changeMaxMs = 5000
 
@@ -93,7 +93,8 @@ export class ControlClient {
   members = (): Promise<Member[]> => this.#ask('/members')
   channels = (): Promise<Channel[]> => this.#ask('/channels')
   hints = (): Promise<Hint[]> => this.#ask('/hints')
-  check = (): Promise<Check> => this.#ask('/check', { waitMs: checkMaxMs })
+  /** The first request notices soon if the node hangs. */
+  check = (): Promise<Check> => this.node().then(() => this.#ask('/check', { waitMs: checkMaxMs }))
   /** The state of the SIP bridge. Rejects with `not-found` in a node without one. */
   asterisk = <Status>(): Promise<Status> => this.#ask('/asterisk')
 

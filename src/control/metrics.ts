@@ -85,6 +85,12 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
       )
     addEach('member_complete', '1 if this node has all states of the server.', ({ complete }) => Number(complete))
     addEach('member_entries', 'States that the server reports.', ({ entries }) => entries)
+    addEach('member_far', '1 if the server is behind a line to another site.', ({ distance }) => Number(distance === 'far'))
+    addEach(
+      'member_silence_max_seconds',
+      'For how long the server can be silent before its states are dropped.',
+      ({ silenceMaxMs }) => silenceMaxMs / 1000,
+    )
     addEach('member_round_trip_seconds', 'The time of a question and its answer.', ({ roundTripMs = Number.NaN }) => roundTripMs / 1000)
     // The library for the process calls some gauges totals. Prometheus accepts this only where the type is open.
     const ofProcess = (await lasting.metrics()).replaceAll(/^(# TYPE \w+_total) gauge$/gm, '$1 untyped')

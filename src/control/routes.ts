@@ -17,10 +17,8 @@ import { sameNumberNote } from './same-number.ts'
 import * as schemas from './schemas.ts'
 import { listOf } from './schemas.ts'
 
-/** A check waits for other members. */
+/** A check waits so long for other members, or as long as a far one can be silent. */
 const checkMaxMs = 10_000
-/** A node that has found no other member after this time is alone. */
-const aloneAfterMs = 3000
 
 export type App = FastifyInstance<Server, IncomingMessage, ServerResponse, FastifyBaseLogger, TypeBoxTypeProvider>
 
@@ -125,7 +123,8 @@ export function clusterRoutes(app: App, { node, history }: Sources): void {
   )
   app.get('/channels', about('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)), () => node.channels())
   app.get('/check', about('check', 'Compares this node with all other servers', schemas.Check), async () => {
-    const report = await node.check({ signal: AbortSignal.timeout(checkMaxMs) })
+    const waitMs = Math.max(checkMaxMs, ...node.members().map(({ distance, silenceMaxMs }) => (distance === 'far' ? silenceMaxMs : 0)))
+    const report = await node.check({ signal: AbortSignal.timeout(waitMs) })
     const hasDevices = node.channels().some((role) => role.channel === 'device_state' && role.subscribe)
     const note = hasDevices ? sameNumberNote(node.entries('device_state'), node.members()) : undefined
     return { ...report, notes: note === undefined ? [] : [note] }
@@ -295,9 +294,7 @@ export function healthRoutes(app: App, { node }: Sources): void {
   app.get('/healthz', about('getHealth', 'Whether the node answers', status), () => ({ status: node.status }))
   app.get('/readyz', about('getReadiness', 'Whether the node has the states of the other servers', status), () => {
     if (node.status !== 'running') throw new LampfieldError('not-running', `the node is ${node.status}`)
-    const [self, ...others] = node.members()
-    const hasAll = others.some(({ connected }) => connected) && others.every(({ connected, complete }) => !connected || complete)
-    if (hasAll || self!.statusForMs >= aloneAfterMs) return { status: node.status }
+    if (node.hasJoined()) return { status: node.status }
     throw new LampfieldError('not-running', 'the node is still looking for the other servers')
   })
 }

@@ -64,6 +64,8 @@ export const Member = shape('Member', {
   statusForMs: milliseconds,
   heardAgoMs: milliseconds,
   roundTripMs: orNull(milliseconds),
+  distance: Type.Optional(Type.Enum(['near', 'far'], { description: 'far: it is behind a line to another site.' })),
+  silenceMaxMs: Type.Optional(Type.Number({ description: 'For how long it can be silent before its states cease to count.' })),
   complete: Type.Boolean({ description: 'Whether this node has all updates of the member.' }),
   entries: count,
   alarms: listOf(text),

@@ -5,7 +5,8 @@ import { createNode, type Node, type StartOptions } from '../cluster/node.ts'
 import type { NodeOptions } from '../cluster/options.ts'
 import type { Storage } from '../cluster/storage/storage.ts'
 import { seededRandom, VirtualClock } from './virtual-clock.ts'
-import { VirtualLan, VirtualNetwork } from './virtual-lan.ts'
+import { VirtualLan } from './virtual-lan.ts'
+import { VirtualNetwork } from './virtual-network.ts'
 
 /**
  * The entity ID of a virtual server by its number, from 1.
@@ -41,7 +42,7 @@ export const entityIdOf = (number: number): string =>
 export class VirtualCluster {
   readonly clock: VirtualClock = new VirtualClock()
   readonly random: () => number
-  /** The network: cut, partition and heal it here. */
+  /** The network: cut, partition and heal it here, and give it lines to other sites. */
   readonly hub: VirtualLan
   readonly servers: VirtualServer[] = []
 

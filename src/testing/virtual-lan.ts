@@ -1,16 +1,13 @@
-/** The virtual network, with cuts, packet loss and suspended hosts. */
-import type { Cancel, Clock } from '../cluster/environment.ts'
-import type { Identity } from '../cluster/network/identity.ts'
-import type { Network, NetworkHandlers } from '../cluster/network/network.ts'
+/** The virtual network, with cuts, packet loss, suspended hosts and lines between sites. */
 import type { VirtualClock } from './virtual-clock.ts'
+import { VirtualLine, type LineOptions, type Route } from './virtual-line.ts'
+import type { VirtualNetwork } from './virtual-network.ts'
 
 /** After at most this time, each end of a cut connection notices the cut. */
 const noticeMs = 4000
 const resendMs = 400
 /** TCP sends a lost packet again after this time. */
 const repeatMs = 200
-/** Each node chooses so many neighbours. Messages are forwarded between a node and those that it chose, in both directions, as in gossipsub. */
-const chosenMax = 6
 
 /**
  * The network of a virtual cluster. Connections deliver messages in order or lose them. A cut stops messages at once, and each end notices it at
@@ -20,6 +17,7 @@ export class VirtualLan {
   readonly #hosts = new Map<string, VirtualHost>()
   readonly #cuts = new Set<string>()
   readonly #deliveries = new Map<string, number>()
+  readonly #lines = new Map<string, VirtualLine>()
   #loss = 0
   #messageCount = 0
   /** When the loss or a cut changed last. */
@@ -30,12 +28,28 @@ export class VirtualLan {
     readonly random: () => number,
   ) {}
 
+  /**
+   * Makes these hosts a site behind a line. Call it before they start. Multicast does not cross a line, so one side needs the option `peers`, such
+   * as `['server1']`. All other hosts stay on one network.
+   */
+  line(hosts: readonly string[], options: LineOptions = {}): VirtualLine {
+    const line = new VirtualLine(options)
+    for (const host of hosts) this.#lines.set(host, line)
+    return line
+  }
+
+  /** @internal Empty within a site. */
+  route(from: string, to: string): Route {
+    const [up, down] = [this.#lines.get(from), this.#lines.get(to)]
+    return up === down ? [] : [...(up === undefined ? [] : [[up, 'up'] as const]), ...(down === undefined ? [] : [[down, 'down'] as const])]
+  }
+
   /** Cuts the path between two hosts. */
   cut(a: string, b: string): void {
     this.changedAt = this.clock.now()
     this.#cuts.add(pathOf(a, b))
     const [one, other] = [this.host(a).network, this.host(b).network]
-    if (one === undefined || other === undefined) return
+    if (one === undefined || other === undefined || this.route(a, b).length > 0) return
     this.clock.after(this.random() * noticeMs, () => this.isCut(a, b) && this.host(a).run(() => one.lose(other)))
     this.clock.after(this.random() * noticeMs, () => this.isCut(a, b) && this.host(b).run(() => other.lose(one)))
   }
@@ -88,6 +102,7 @@ export class VirtualLan {
   announce(network: VirtualNetwork): void {
     for (const { network: other } of this.#hosts.values()) {
       if (other === undefined || other === network || this.isCut(network.name, other.name)) continue
+      if (this.route(network.name, other.name).length > 0) continue
       this.deliver(network, other, () => other.handlers?.onDiscover(network.peer, network.addresses()))
       this.deliver(other, network, () => network.handlers?.onDiscover(other.peer, other.addresses()))
     }
@@ -115,12 +130,13 @@ export class VirtualLan {
   }
 }
 
-const ignore = (): void => {}
 const pathOf = (a: string, b: string): string => (a < b ? `${a}-${b}` : `${b}-${a}`)
 
 /** One computer: it runs at most one node. */
 class VirtualHost {
   network: VirtualNetwork | undefined
+  /** After a power failure it answers no packet. */
+  isOff = false
   #waiting: (() => void)[] | undefined
 
   constructor(readonly clock: VirtualClock) {}
@@ -142,188 +158,5 @@ class VirtualHost {
   run(task: () => void): void {
     if (this.#waiting === undefined) task()
     else this.#waiting.push(task)
-  }
-}
-
-/** @internal The network of one node. */
-export class VirtualNetwork implements Network {
-  peer = ''
-  handlers: NetworkHandlers | undefined
-  /** By peer ID, with the time of the connection. */
-  readonly connections = new Map<string, { readonly to: VirtualNetwork; readonly since: number }>()
-  readonly #chosen = new Set<VirtualNetwork>()
-  readonly #seen = new Set<number>()
-  #bytesIn = 0
-
-  constructor(
-    readonly lan: VirtualLan,
-    readonly name: string,
-  ) {}
-
-  /** The clock of a node on this host. Its tasks end when the node is killed. */
-  clock(machine: { readonly clockOffsetMs: number; readonly workMs: number }): Clock {
-    const { clock } = this.lan
-    let nowMs = 0
-    return {
-      now: () => (nowMs = Math.max(nowMs + machine.workMs, clock.now())),
-      wallMs: () => clock.wallMs() + machine.clockOffsetMs,
-      after: (delayMs, task): Cancel => {
-        const busyMs = Math.max(0, nowMs - clock.now())
-        return this.#after(busyMs + delayMs, task)
-      },
-    }
-  }
-
-  /** Nothing happens on a suspended host, and nothing in a process that was killed. */
-  #after(delayMs: number, task: () => void): Cancel {
-    return this.lan.clock.after(delayMs, () => this.lan.host(this.name).run(() => !this.#isKilled && task()))
-  }
-
-  #isKilled = false
-
-  async start(identity: Identity, handlers: NetworkHandlers): Promise<void> {
-    ;[this.peer, this.handlers] = [identity.peerId, handlers]
-    this.lan.host(this.name).network = this
-    this.lan.announce(this)
-  }
-
-  async stop(): Promise<void> {
-    this.#end()
-    for (const { to } of this.connections.values()) this.lan.deliver(this, to, () => to.lose(this))
-  }
-
-  /** Ends the process without a farewell. After a power failure (`isSilent`) the others notice nothing. */
-  kill(isSilent: boolean): void {
-    this.#isKilled = true
-    this.#end()
-    if (isSilent) return
-    for (const { to } of this.connections.values()) this.lan.deliver(this, to, () => to.lose(this))
-  }
-
-  #end(): void {
-    const host = this.lan.host(this.name)
-    if (host.network === this) host.network = undefined
-    this.handlers = undefined
-  }
-
-  addresses(): string[] {
-    return [`/${this.name}/1`]
-  }
-
-  dial(addresses: readonly string[], peer?: string): Promise<string | undefined> {
-    return new Promise((resolve) => {
-      this.#after(this.lan.random() * 10, () => {
-        const to = addresses.map((address) => this.#answering(address)).find((found) => found !== undefined)
-        if (to === undefined || (peer ?? to.peer) !== to.peer) return resolve(undefined)
-        this.#open(to)
-        to.#open(this)
-        resolve(to.peer)
-      })
-    })
-  }
-
-  /** The node that takes connections at this address. */
-  #answering(address: string): VirtualNetwork | undefined {
-    const [, name = ''] = address.split('/')
-    const { network: to, isPaused } = this.lan.host(name)
-    return isPaused || to === this || this.handlers === undefined || this.lan.isCut(this.name, name) ? undefined : to
-  }
-
-  disconnect(peer: string): void {
-    const to = this.connections.get(peer)?.to
-    if (to === undefined) return
-    this.lose(to)
-    this.lan.deliver(this, to, () => to.lose(this))
-  }
-
-  greet(peer: string): void {
-    const to = this.connections.get(peer)?.to
-    if (to === undefined) return
-    // Each ping is one byte.
-    const arrive = (at: VirtualNetwork, from: VirtualNetwork, isAck: boolean): void => {
-      if (!at.isConnected(from)) return
-      at.#bytesIn += 1
-      at.handlers!.onGreeting?.(from.peer, isAck)
-      if (!isAck) this.lan.deliver(at, from, () => arrive(from, at, true), ignore)
-    }
-    this.lan.deliver(this, to, () => arrive(to, this, false), ignore)
-  }
-
-  isConnected(to: VirtualNetwork): boolean {
-    return this.handlers !== undefined && this.connections.get(to.peer)?.to === to
-  }
-
-  #open(to: VirtualNetwork): void {
-    const known = this.connections.get(to.peer)?.to
-    if (known === to) return
-    // A machine that was set back to a snapshot has the same key, and resets its old connections.
-    if (known !== undefined) this.lose(known)
-    this.connections.set(to.peer, { to, since: this.lan.clock.now() })
-    this.#choose()
-    this.lan.host(this.name).run(() => this.handlers?.onConnect(to.peer))
-  }
-
-  /** This end of a connection closes. */
-  lose(to: VirtualNetwork): void {
-    if (this.connections.get(to.peer)?.to !== to) return
-    this.connections.delete(to.peer)
-    this.#chosen.delete(to)
-    this.#choose()
-    this.handlers?.onDisconnect(to.peer, `/${to.name}`)
-  }
-
-  #choose(): void {
-    for (const { to } of this.connections.values()) if (this.#chosen.size < chosenMax) this.#chosen.add(to)
-  }
-
-  /** When a process ends, its host refuses connections, unless the host has failed as well. */
-  async isRefused(address: string): Promise<boolean> {
-    const [, name = ''] = address.split('/')
-    return this.lan.host(name).network === undefined && !this.lan.isCut(this.name, name) && this.lan.random() < 0.5
-  }
-
-  publish(data: Uint8Array): void {
-    this.#send(data, this.lan.nextMessage(), [...this.connections.values()])
-  }
-
-  #send(data: Uint8Array, id: number, connections: readonly { readonly to: VirtualNetwork }[]): void {
-    this.#seen.add(id)
-    for (const { to } of connections) {
-      if (this.lan.random() >= this.lan.loss) this.lan.deliver(this, to, () => to.#receive(data, id, this))
-    }
-  }
-
-  #receive(data: Uint8Array, id: number, neighbour: VirtualNetwork): void {
-    if (this.handlers === undefined) return
-    // TCP answers data with a reset when this end has closed the connection.
-    if (!this.isConnected(neighbour)) return this.lan.deliver(this, neighbour, () => this.isConnected(neighbour) || neighbour.lose(this))
-    if (this.#seen.has(id)) return
-    this.#seen.add(id)
-    this.#bytesIn += data.length
-    if (!this.handlers.onMessage(data, neighbour.peer)) return
-    const others = [...this.connections.values()].filter(({ to }) => to !== neighbour && (this.#chosen.has(to) || to.#chosen.has(this)))
-    this.#send(data, id, others)
-  }
-
-  async *request(peer: string, data: Uint8Array): AsyncGenerator<Uint8Array> {
-    const parts = await new Promise<Uint8Array[]>((resolve, reject) => {
-      const to = this.connections.get(peer)?.to
-      if (to === undefined || !this.isConnected(to)) return reject(new Error('there is no direct connection'))
-      const fail = (): void => reject(new Error('no answer'))
-      this.#after(3000, fail)
-      const answer = (): void => {
-        if (!to.isConnected(this)) return reject(new Error('it has closed the connection'))
-        const parts = [...to.handlers!.onRequest(this.peer, data)]
-        // A process that has ended meanwhile, or has closed the connection, gets no answer.
-        this.lan.deliver(to, this, () => (this.isConnected(to) ? resolve(parts) : this.handlers !== undefined && fail()), fail)
-      }
-      this.lan.deliver(this, to, answer, fail)
-    })
-    for (const part of parts) this.#bytesIn += part.length
-    yield* parts
-  }
-
-  stats(): Readonly<Record<string, number>> {
-    return { bytes_in: this.#bytesIn }
   }
 }

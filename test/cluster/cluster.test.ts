@@ -1,7 +1,7 @@
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test, vi } from 'vitest'
 import { pause } from '../../src/cluster/environment.ts'
-import { VirtualNetwork } from '../../src/testing/virtual-lan.ts'
+import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 import type { Storage } from '../../src/cluster/storage/storage.ts'
 
 test('two servers with one entity ID are named on all servers within 5 s, and the lamps do not flicker', async () => {

@@ -23,7 +23,7 @@ const silence: Message = {
 /** Publishes a change of a device in the name of another server, after all that this one really published. */
 export async function forge(attacker: VirtualServer, victim: VirtualServer, device: string): Promise<void> {
   const { network } = attacker
-  const request = SyncRequest.encode({ heartbeat: silence, versions: [], lasting: [] })
+  const request = SyncRequest.encode({ heartbeat: silence, versions: [], lasting: [], deflate: 0 })
   const segment = new Segment(0)
   let head = silence
   let isFirst = true
@@ -41,6 +41,9 @@ export async function forge(attacker: VirtualServer, victim: VirtualServer, devi
   network.publish(Message.encode({ ...head, heartbeat: heartbeat + 1, length: length + 1, hash, first: length, updates: [update] }))
 }
 
+/** The same request, whose response can be read and measured. */
+export const uncompressed = (request: Uint8Array): Uint8Array => SyncRequest.encode({ ...SyncRequest.decode(request), deflate: 0 })
+
 /** From now on the server changes the values of the others when it passes them on. */
 export function garble({ network }: VirtualServer): void {
   const { handlers, peer } = network
@@ -48,7 +51,7 @@ export function garble({ network }: VirtualServer): void {
   network.handlers = {
     ...handlers!,
     *onRequest(asker, request) {
-      const [response, ...parts] = onRequest(asker, request)
+      const [response, ...parts] = onRequest(asker, uncompressed(request))
       yield response!
       const { lastingParts = 0 } = SyncResponse.decode(response!)
       for (const [index, part] of parts.entries()) {

@@ -1,7 +1,7 @@
 import { defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
-import { forge, garble } from './hostile.ts'
+import { forge, garble, uncompressed } from './hostile.ts'
 
 const lamp = 'PJSIP/alice'
 const stateOf = ({ node }: VirtualServer, device = lamp): string | undefined => node.get('device_state', device)
@@ -226,7 +226,7 @@ test('invariant 8: a thousand of the largest values arrive, and later changes to
   a!.network.handlers = {
     ...a!.network.handlers!,
     *onRequest(peer, question) {
-      for (const part of onRequest(peer, question)) {
+      for (const part of onRequest(peer, uncompressed(question))) {
         sizes.push(part.length)
         yield part
       }

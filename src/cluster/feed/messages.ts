@@ -21,7 +21,7 @@ type ValueOf<F> = F extends Field<infer T> ? T : never
 
 /** A field that older versions do not send. It must stand at the end of a message. */
 const later = <T>(field: Field<T>): Field<T | undefined> => ({
-  write: (to, value) => field.write(to, value!),
+  write: (to, value) => value === undefined || field.write(to, value),
   read: (from) => (decoding.hasContent(from) ? field.read(from) : undefined),
 })
 const text: Field<string> = { write: encoding.writeVarString, read: decoding.readVarString }
@@ -98,6 +98,8 @@ const syncRequest = struct({
   versions: list(version),
   /** What the asking node knows of the lasting keys of each channel. */
   lasting: later(list(struct({ channel: text, digest: uint }))),
+  /** 1: it wants the response compressed. */
+  deflate: later(uint),
 })
 
 const syncResponse = struct({
@@ -109,6 +111,8 @@ const syncResponse = struct({
   wallMs: later(uint),
   /** How many parts with lasting values follow, before the messages. */
   lastingParts: later(uint),
+  /** 1: each of the following parts is compressed. */
+  deflate: later(uint),
 })
 export type SyncResponse = ValueOf<typeof syncResponse>
 

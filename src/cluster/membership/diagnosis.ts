@@ -1,7 +1,8 @@
-/** The diagnosis of connectivity: it explains why a node has no connection with others. */
+/** The diagnosis of connectivity: it explains why a node has no connection with others, or one that carries no states. */
 import { elsewhereFirst, hostOf, isLoopback } from '../network/address.ts'
 import type { Clock } from '../environment.ts'
 import type { Dialler } from './dialler.ts'
+import { placeOf, type Member } from './member.ts'
 import type { Memberlist } from './memberlist.ts'
 import type { Network, Obstacle } from '../network/network.ts'
 
@@ -10,10 +11,12 @@ const aloneMs = 6000
 /** A reason that has not come up again after this time is over. The longest pause between two attempts to connect is shorter. */
 const forgetMs = 60_000
 const obstaclesMax = 20
+/** So many connections in a row that open, and end before a sync is complete, are no chance. */
+const stallsMax = 2
 
 export interface Reason {
   /** `unheard`: there is no sign of any other server, so this one may be the only one. */
-  readonly kind: 'alone' | 'unheard'
+  readonly kind: 'alone' | 'unheard' | 'stalled'
   readonly sentence: string
 }
 
@@ -43,6 +46,13 @@ export class Diagnosis {
 
   reasons(): Reason[] {
     const now = this.clock.now()
+    const isStalled = ({ connectionsWithoutSync, isConnected, disconnectedAt }: Member): boolean =>
+      connectionsWithoutSync - Number(isConnected) >= stallsMax && now < disconnectedAt + forgetMs / 2
+    const stalls = this.memberlist.all().filter(isStalled)
+    return [...stalls.map((member): Reason => ({ kind: 'stalled', sentence: stalled(member) })), ...this.#reasonsToBeAlone(now)]
+  }
+
+  #reasonsToBeAlone(now: number): Reason[] {
     if (this.memberlist.live().length > 1) this.#metAt = now
     if (now < this.#metAt + aloneMs) return []
     for (const [id, { at, obstacle }] of this.#obstacles)
@@ -80,11 +90,15 @@ const offline =
 function blocked(addresses: readonly string[], own: readonly string[]): string {
   const sorted = addresses.toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
   const address = elsewhereFirst(sorted, own)[0]!
-  return `${placeOf(address)} is heard but cannot be reached: its firewall must let TCP port ${address.split('/')[4]} through.`
+  return `${hostAndPort(address)} is heard but cannot be reached: its firewall must let TCP port ${address.split('/')[4]} through.`
 }
 
+const stalled = (member: Member): string =>
+  `The connection with ${placeOf(member)} opens, but its states do not arrive. Probably a tunnel or a router on the way drops large packets: ` +
+  'lower the MTU on both servers to that of the tunnel, or let the router clamp the MSS of TCP.'
+
 const unanswered = (address: string): string =>
-  `No server answers at the peer address ${placeOf(address)}: see whether it is right, and whether a firewall is between.`
+  `No server answers at the peer address ${hostAndPort(address)}: see whether it is right, and whether a firewall is between.`
 
 function sentenceOf(obstacle: Obstacle): string {
   const { kind, host } = obstacle
@@ -92,11 +106,16 @@ function sentenceOf(obstacle: Obstacle): string {
     return 'Another program uses UDP port 5353 alone, so this server hears no other one. End that program, or name the others with peer.'
   if (kind === 'cluster-key')
     return `${host} has another cluster key, or only one of the two servers has a key: give both the same key_file.`
+  if (kind === 'no-node')
+    return (
+      `${host} accepts connections and closes them at once: no node runs behind its port forward, or the node there has no cluster key and lets ` +
+      'in only hosts that it knows.'
+    )
   const name = obstacle.cluster === undefined ? 'another cluster' : `the cluster ${JSON.stringify(obstacle.cluster)}`
   return `${host} belongs to ${name}: if both belong together, give them the same cluster name.`
 }
 
-function placeOf(address: string): string {
+function hostAndPort(address: string): string {
   const [, kind, host, , port] = address.split('/')
   return kind === 'ip6' ? `[${host}]:${port}` : `${host}:${port}`
 }

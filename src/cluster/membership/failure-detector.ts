@@ -1,9 +1,12 @@
 /**
  * The failure detector gets what was heard of each member, and says whom to probe, suspect and declare dead. It follows SWIM, with heartbeats beside
- * the probes: a silent member is suspected, all nodes hear of the suspicion, and a newer heartbeat refutes it.
+ * the probes: a silent member is suspected, all nodes hear of the suspicion, and a newer heartbeat refutes it. A far member gets the time that its
+ * line needs.
  */
 import type { Cancel, Clock } from '../environment.ts'
 import type { Head } from '../feed/messages.ts'
+import { limits } from '../network/limits.ts'
+import { Link } from './link.ts'
 
 /** `self` is this node. The entries of alive and suspect members count. */
 export type MemberStatus = 'self' | 'alive' | 'suspect' | 'dead' | 'left'
@@ -21,6 +24,12 @@ const times = {
   refutation: 1.65,
   /** Multiples of the member's own interval. A connected one is probed before it is suspected: if it acks, only its heartbeats got lost. */
   silence: { probed: 2.2, connected: 3.9, other: 2.5 },
+  /** A far member is suspected and its connection is replaced after half of this time, because TCP pauses for long after an outage. */
+  farMs: limits.silenceMs,
+  /** A near member is dropped within this time, and no far one sooner. */
+  dropped: 3,
+  /** When a line is back, the members behind it are heard within this time, and some round trips. */
+  relayed: 2,
   /** A tick that comes this late shows that this process stood still and could not receive heartbeats. */
   stallMs: 300,
   /** After a stall the others have three times as long to be heard again, and at most this time, because they may have closed their connections. */
@@ -50,6 +59,10 @@ export class Health {
   /** The peers that miss it themselves. */
   readonly accusers: Set<string> = new Set()
   isConnected = false
+  /** Undefined if it was never connected. */
+  link: Link | undefined
+  /** Until then its silence is that of the member that relays its messages. */
+  heldUntil = 0
   /** It stopped and said that it would be back: it stays suspect until the deadline or until it is back. */
   isReturning = false
   /** Its host refuses connections: the process has ended, or a firewall is between. */
@@ -79,6 +92,8 @@ export interface Delegate {
   isTemporary(peer: string): boolean
   /** Whether an administrator has dropped this dead member. */
   isForgotten(peer: string): boolean
+  /** For how long it can be silent if it is heard through others. 0 if it is near. */
+  relayedMs(peer: string): number
   /** Undefined if the network cannot ping. */
   readonly probe: ((peer: string) => void) | undefined
   /** The connection is dead, at least in one direction. The next dial replaces it. */
@@ -125,6 +140,19 @@ export class FailureDetector {
     return this.clock.now() < this.#recoversUntil
   }
 
+  /** For how long a far member can be silent. 0 for a near one. */
+  farMs({ peer, link, isConnected, heardAt }: Readonly<Health>): number {
+    if (link?.isFar === false || peer === this.self) return 0
+    const isRelayed = link === undefined || (!isConnected && heardAt > link.dataAt + this.heartbeatMs)
+    const ms = Math.max(link === undefined ? 0 : times.farMs(link.roundTripMs), isRelayed ? this.delegate.relayedMs(peer) : 0)
+    return ms === 0 ? 0 : this.silenceMs(ms)
+  }
+
+  /** For how long a member with this result of `farMs` can be silent. */
+  silenceMs(farMs: number): number {
+    return Math.max(farMs, times.dropped * this.heartbeatMs)
+  }
+
   /** What this node suspects by its own experience. */
   suspicions(): Head['suspects'] {
     const suspects = [...this.#members.values()].filter(({ status, accusers }) => status === 'suspect' && accusers.has(this.self))
@@ -136,7 +164,7 @@ export class FailureDetector {
     const [member, now] = [this.#members.get(peer)!, this.clock.now()]
     if (member.status === undefined) member.appearedAt = now
     Object.assign(member, { heartbeat, heardAt: now, isReturning: leaves > 1, isRefused: false })
-    if (leaves > 1) this.#become(member, 'suspect', leaves - 1)
+    if (leaves > 1) this.#awaitReturn(member, leaves - 1)
     else if (leaves === 1) this.#end(member, 'left')
     else if (member.heartbeatsToClear > 1 && !member.isConnected) {
       member.heartbeatsToClear -= 1
@@ -146,6 +174,16 @@ export class FailureDetector {
       member.heartbeatDueAt = now + times.silence.probed * nextMs
       this.#become(member, 'alive', times.silence[member.isConnected ? 'connected' : 'other'] * nextMs)
     }
+  }
+
+  /** A node knows how long it takes to start, but not how long it takes to connect with this one. */
+  #awaitReturn(member: Health, returnMs: number): void {
+    this.#become(member, 'suspect', returnMs + this.farMs(member))
+    if (member.isConnected) this.#holdRelayed(this.clock.now() + returnMs + this.delegate.relayedMs(member.peer))
+  }
+
+  #holdRelayed(until: number): void {
+    for (const member of this.#members.values()) if (!member.isConnected) member.heldUntil = Math.max(member.heldUntil, until)
   }
 
   /** A published message arrived with the suspicions of its author. One without `connections` is forwarded by all nodes. */
@@ -160,17 +198,27 @@ export class FailureDetector {
     const member = this.#members.get(peer)
     if (member === undefined || peer === this.self) return
     member.accusers.add(accuser)
+    // The accuser can be the one with the bad line. This node knows better of a near member, and of a far one that it pings.
+    const farMs = this.farMs(member)
+    if (farMs > 0 ? member.isConnected : this.farMs(this.#members.get(accuser) ?? member) > 0) return this.#endRefused(member)
     // The refutation can arrive first. A newer heartbeat alone is none: each sync has one that only one node hears.
     const isJustHeard = this.clock.now() - member.heardAt < times.pingAwaited * this.heartbeatMs
     if (member.status === 'alive' && (isJustHeard ? member.heartbeat : member.forwardedHeartbeat) > heartbeat) return
-    if (member.status === 'alive') this.#become(member, 'suspect', this.#refutationMs)
+    if (member.status === 'alive') this.#become(member, 'suspect', Math.max(this.#refutationMs, farMs / 2))
     this.#endRefused(member)
   }
 
   /** A connected member pinged this node and will do so again, or it acked. */
-  heardProbe(peer: string, isAck: boolean): void {
+  heardProbe(peer: string, isAck: boolean, roundTripMs?: number): void {
     const member = Object.assign(this.#members.get(peer)!, { ackDueAt: never, hasMissedAck: false })
     if (!isAck) member.pingDueAt = this.clock.now() + times.pingAwaited * this.heartbeatMs
+    else if (roundTripMs !== undefined && member.link?.isNear === false) member.link.acked(roundTripMs, this.clock.now())
+  }
+
+  /** Bytes of a connected member arrived. They can be part of a long message, behind which its heartbeats wait. */
+  heardData(peer: string): void {
+    const link = this.#members.get(peer)?.link
+    if (link?.isNear === false) link.received(this.clock.now())
   }
 
   discovered(peer: string, now: number): void {
@@ -178,8 +226,13 @@ export class FailureDetector {
     if (member.status === undefined) member.deadline = now + times.listedMs.unheard
   }
 
-  connected(peer: string): void {
-    this.#members.get(peer)!.isConnected = true
+  connected(peer: string, handshakeMs: number | undefined): void {
+    const [member, now] = [this.#members.get(peer)!, this.clock.now()]
+    const link = (member.link ??= new Link(this.delegate.probe === undefined ? undefined : handshakeMs))
+    member.isConnected = true
+    link.opened(now)
+    if (link.isFar && member.status === 'suspect') this.#holdRelayed(now + times.relayed * (this.heartbeatMs + link.roundTripMs))
+    if (link.takePing(now)) this.delegate.probe?.(peer)
   }
 
   disconnected(peer: string): void {
@@ -219,9 +272,10 @@ export class FailureDetector {
       if (peer === this.self) continue
       if (hasStalled) member.deadline = Math.max(member.deadline, this.#recoversUntil)
       if (hasStalled) member.ackDueAt = Math.max(member.ackDueAt, this.#recoversUntil)
-      this.#expectProbes(member)
+      if (member.isConnected && member.link!.takePing(now)) this.delegate.probe?.(peer)
+      if (member.link?.isFar !== true) this.#expectProbes(member, now)
       if (member.status === 'dead' && this.delegate.isForgotten(peer)) this.forget(peer)
-      if (now < member.deadline) continue
+      if (now < this.#deadlineOf(member, now)) continue
       const { status } = member
       if (status === 'alive') this.#suspect(member)
       else if (status === 'suspect') this.#end(member, 'dead')
@@ -230,9 +284,23 @@ export class FailureDetector {
     }
   }
 
-  /** The live connections that follow this node on a ring of all peer IDs. */
+  /** When the status of a member changes. That of a far one follows its line, which can become slower meanwhile. */
+  #deadlineOf(member: Health, now: number): number {
+    const { link, deadline, heardAt, status } = member
+    const isPinged = link?.isFar === true && member.isConnected && status === 'alive'
+    const farMs = isLive(member) && (isPinged || now >= deadline) ? this.farMs(member) : 0
+    if (farMs === 0 || member.isReturning) return deadline
+    if (status === 'suspect') return Math.max(Math.max(heardAt, link?.dataAt ?? 0) + farMs, member.heldUntil)
+    const overdueAt = Math.max(deadline, heardAt + farMs / 2)
+    // Heartbeats wait in the same queue as acks. If only acks arrive, gossip has lost its stream.
+    return !isPinged || link.ackAt >= overdueAt ? overdueAt : Math.max(Math.max(heardAt, link.dataAt) + farMs / 2, this.#recoversUntil)
+  }
+
+  /** The near connections that follow this node on a ring of all peer IDs. */
   #nextOnRing(): Health[] {
-    const ring = [...this.#members.values()].filter((each) => each.isConnected && each.status === 'alive' && !each.hasMissedAck)
+    const ring = [...this.#members.values()].filter(
+      (each) => each.isConnected && !each.link!.isFar && each.status === 'alive' && !each.hasMissedAck,
+    )
     ring.sort((a, b) => Number(a.peer < this.self) - Number(b.peer < this.self) || (a.peer < b.peer ? -1 : 1))
     return ring.slice(0, ringNeighbours)
   }
@@ -244,8 +312,7 @@ export class FailureDetector {
     this.delegate.probe(member.peer)
   }
 
-  #expectProbes(member: Health): void {
-    const now = this.clock.now()
+  #expectProbes(member: Health, now: number): void {
     const isOverdue = now >= member.heartbeatDueAt && member.isConnected && member.status === 'alive'
     if (isOverdue) member.heartbeatDueAt = never
     if (isOverdue || now >= member.pingDueAt) this.#probe(member)
@@ -267,7 +334,7 @@ export class FailureDetector {
 
   /** This node misses a member itself. */
   #suspect(member: Health): void {
-    const forMs = this.#refutationMs
+    const forMs = Math.max(this.#refutationMs, this.farMs(member) / 2)
     member.accusers.add(this.self)
     if (member.status !== 'suspect') return this.#become(member, 'suspect', forMs)
     member.deadline = this.clock.now() + forMs
@@ -277,7 +344,8 @@ export class FailureDetector {
   /** A refused connection alone can come from a firewall. It proves the end of the process when no other node hears the member either. */
   #endRefused(member: Health): void {
     if (!member.isRefused || member.isConnected || member.isReturning || member.status !== 'suspect') return
-    if (member.accusers.size > 1 || [...this.#members.values()].filter(isLive).length === 2) this.#end(member, 'dead')
+    if (member.accusers.size > 1 || ![...this.#members.values()].some((other) => other.isConnected && isLive(other)))
+      this.#end(member, 'dead')
   }
 
   #end(member: Health, status: 'dead' | 'left'): void {

@@ -4,6 +4,7 @@ import type { EntityId } from '../../model/entity-id.ts'
 import { nameFault } from '../../model/name.ts'
 import type { Feed } from '../feed/feed.ts'
 import { emptyHash } from '../feed/segment.ts'
+import { hostOf } from '../network/address.ts'
 import type { Health, MemberStatus } from './failure-detector.ts'
 
 /** What a node tells about itself, as an entry of its own feed. */
@@ -21,6 +22,11 @@ export interface Description {
   readonly facts?: Readonly<Record<string, string>>
   /** Ended nodes of servers that were taken away. Every node drops them from its list. */
   readonly forgets?: readonly string[]
+  /** Its setting, which should be equal on all nodes. */
+  readonly heartbeatMs?: number
+  /** In a cluster with far members: the name of its site, and for how long a member can be silent on its slowest line. */
+  readonly site?: string
+  readonly lineMs?: number
 }
 
 /** A server that restarts is a new member with the same entity ID. */
@@ -35,6 +41,10 @@ export class MemberRecord {
   /** When its last connection ended, or when it was listed. */
   disconnectedAt: number
   wasConnected = false
+  /** The address from which that connection came, without a port. */
+  host: string | undefined
+  /** How many connections it has had since a sync with it was completed. */
+  connectionsWithoutSync = 0
   /** From its newest head. */
   length = 0
   hash: Uint8Array = emptyHash
@@ -67,7 +77,18 @@ export class MemberRecord {
 
 /** Checks a description, which can be anything. Undefined when it is malformed. */
 export function readDescription(value: unknown): Description | undefined {
-  const { entity, name, incarnation, channels, addresses, forgets = [], facts = {} } = (value ?? {}) as Partial<Description>
+  const {
+    entity,
+    name,
+    incarnation,
+    channels,
+    addresses,
+    forgets = [],
+    facts = {},
+    heartbeatMs = 0,
+    site = '',
+    lineMs = 0,
+  } = (value ?? {}) as Partial<Description>
   const isRole = ({ channel, publish, subscribe, rule }: Description['channels'][number]): boolean =>
     nameFault(channel) === undefined && typeof publish === 'boolean' && typeof subscribe === 'boolean' && typeof rule === 'string'
   const isValid =
@@ -80,6 +101,9 @@ export function readDescription(value: unknown): Description | undefined {
     Array.isArray(addresses) &&
     addresses.every((address) => typeof address === 'string') &&
     Array.isArray(forgets) &&
+    Number.isFinite(heartbeatMs) &&
+    typeof site === 'string' &&
+    Number.isFinite(lineMs) &&
     typeof facts === 'object' &&
     Object.values(facts ?? [0]).every((fact) => typeof fact === 'string')
   return isValid ? (value as Description) : undefined
@@ -91,4 +115,11 @@ export function isComplete({ feed, length, health, hash }: Member): boolean {
   const { head } = feed
   // A machine that was set back to a snapshot publishes other updates under the same numbers.
   return head === undefined || head.heartbeat >= health.heartbeat || (feed.length === length && Buffer.compare(head.hash, hash) === 0)
+}
+
+/** Names a member in a sentence. */
+export function placeOf({ peer, description, addresses, host }: Member): string {
+  const [address = host] = description?.addresses ?? addresses
+  if (address === undefined) return description?.name ?? `the node ${peer}`
+  return description === undefined ? `the server at ${hostOf(address)}` : `${description.name} (${hostOf(address)})`
 }

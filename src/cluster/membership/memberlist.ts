@@ -7,6 +7,7 @@ import type { Network } from '../network/network.ts'
 import { elect } from './election.ts'
 import { FailureDetector, hasEnded, isLive } from './failure-detector.ts'
 import { isComplete, MemberRecord, type Description, type Member } from './member.ts'
+import { relayedSilenceMs } from './sites.ts'
 
 const addressesMax = 8
 const forgottenMax = 100
@@ -35,6 +36,7 @@ export class Memberlist {
       onExpired: (peer) => this.#remove(peer),
       isTemporary: (peer) => this.get(peer).description?.isTemporary === true,
       isForgotten: (peer) => this.live().some(({ description }) => description?.forgets?.includes(peer)),
+      relayedMs: (peer) => relayedSilenceMs(this.get(peer), this.self, this.live()),
       probe: network.greet?.bind(network),
       disconnect: (peer) => network.disconnect(peer),
     })
@@ -105,8 +107,8 @@ export class Memberlist {
     return true
   }
 
-  hearProbe(peer: string, isAck: boolean): void {
-    this.detector.heardProbe(this.get(peer).peer, isAck)
+  hearProbe(peer: string, isAck: boolean, roundTripMs?: number): void {
+    this.detector.heardProbe(this.get(peer).peer, isAck, roundTripMs)
   }
 
   /** A member answered a sync request, and told the time of its clock. Nodes of 0.2 do not tell it. */
@@ -114,7 +116,14 @@ export class Memberlist {
     const member = this.#record(peer)
     member.roundTripMs = Math.round(100 * roundTripMs) / 100
     const offsetMs = wallMs === undefined ? 0 : wallMs + roundTripMs / 2 - this.clock.wallMs()
-    if (Math.abs(offsetMs - member.clockOffsetMs) > clockJitterMs) member.clockOffsetMs = offsetMs
+    // A queue can have delayed the request or the response alone.
+    if (Math.abs(offsetMs - member.clockOffsetMs) > clockJitterMs + roundTripMs / 2) member.clockOffsetMs = offsetMs
+  }
+
+  /** Its response has arrived whole. */
+  synced(peer: string): void {
+    const member = this.#members.get(peer)
+    if (member !== undefined) member.connectionsWithoutSync = 0
   }
 
   /** The feed of a member does not count without a description. */
@@ -142,18 +151,19 @@ export class Memberlist {
     member.addresses = elsewhereFirst([...new Set([...addresses, ...member.addresses])], own).slice(0, addressesMax)
   }
 
-  connected(peer: string): void {
-    this.#record(peer).wasConnected = true
-    this.detector.connected(peer)
+  connected(peer: string, handshakeMs: number | undefined): void {
+    const member = Object.assign(this.#record(peer), { wasConnected: true })
+    member.connectionsWithoutSync += 1
+    this.detector.connected(peer, handshakeMs)
   }
 
   /** `host` is the address from which the peer was connected. */
   disconnected(peer: string, host: string): void {
     this.detector.noticeStall()
     const now = this.clock.now()
-    const member = Object.assign(this.#record(peer), { roundTripMs: undefined, disconnectedAt: now })
+    const member = Object.assign(this.#record(peer), { roundTripMs: undefined, disconnectedAt: now, host })
     this.detector.disconnected(peer)
-    const address = member.description?.addresses.find((each) => each.startsWith(`${host}/`))
+    const address = [...(member.description?.addresses ?? []), ...member.addresses].find((each) => each.startsWith(`${host}/`))
     if (address !== undefined) void this.network.isRefused(address).then((isRefused) => this.detector.refused(peer, isRefused))
   }
 

@@ -1,5 +1,6 @@
 /** Reads the addresses that people write into multiaddresses, and chooses where a node listens. */
 import { createHash } from 'node:crypto'
+import { lookup } from 'node:dns/promises'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
@@ -40,6 +41,19 @@ export function parseAddress(text: string): string {
 
 /** The IP address or the name in a multiaddress. */
 export const hostOf = (address: string): string => address.split('/')[2]!
+
+export const isName = (address: string): boolean => /^\/dns[46]?\//.test(address)
+
+/**
+ * All addresses of a name: those of the family that the multiaddress names, or else the others. The resolver has its own time limits, such as 5 s for
+ * a name server that is dead.
+ */
+export async function lookUp(address: string): Promise<string[]> {
+  const [, kind, name = '', ...rest] = address.split('/')
+  const all = await lookup(name, { all: true })
+  const preferred = all.filter(({ family }) => family === (kind === 'dns6' ? 6 : 4))
+  return (preferred.length > 0 ? preferred : all).map((found) => `/ip${found.family}/${found.address}/${rest.join('/')}`)
+}
 
 export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)
 

@@ -2,6 +2,8 @@
  * Tells the local networks that this node is there, and hears the others. `@libp2p/mdns` 12.0.34 sends only by the default route and over IPv4,
  * and names private addresses only. This adds the rest: each network card, IPv6, and all addresses of a card. One side that hears the other is
  * enough, because it connects.
+ *
+ * Of nodes that have found each other, only the one with the smallest peer ID goes on announcing. The others answer when they hear a new one.
  */
 import { createSocket, type Socket } from 'node:dgram'
 import { BlockList } from 'node:net'
@@ -9,7 +11,6 @@ import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
 import { hostOf } from './address.ts'
-import { isPrivate } from './admission.ts'
 import { every, systemClock, type Cancel } from '../environment.ts'
 
 const port = 5353
@@ -23,7 +24,9 @@ const quickTicks = 2
 const usualTicks = 5
 /** Keeps a packet below the usual limit of a network. */
 const addressesMax = 6
-const answeredMax = 1000
+/** A node that was not heard for this time is new again: it was cut off, or has begun to announce for the others. */
+const heardMs = 12_000
+const heardMax = 1000
 const anyTag = /^_lampfield-[0-9a-f]{8}\._udp\.local$/
 
 interface Card {
@@ -40,6 +43,7 @@ export interface DiscoveryOptions {
   readonly peer: string
   /** The multiaddresses of this node. Cards that have none of them are not used. */
   readonly addresses: () => readonly string[]
+  readonly isConnected: (peer: string) => boolean
   /** Whether the user chose the card. Then only hosts on its network are heard. */
   readonly isCardChosen: boolean
   /** `isOnLink`: the announcement cannot have passed a router. */
@@ -53,7 +57,10 @@ export interface DiscoveryOptions {
 export class Discovery {
   readonly #sockets = new Map<Family, Socket>()
   #cancel: Cancel = () => {}
-  readonly #answered = new Set<string>()
+  /** The nodes that have announced themselves of late, and from which addresses. */
+  readonly #heard = new Map<string, { readonly hosts: Set<string>; readonly at: number }>()
+  #isAnswerDue = false
+  #announcedAt = Number.NEGATIVE_INFINITY
   #tickCount = 0
   #cards: readonly Card[] = []
 
@@ -104,7 +111,21 @@ export class Discovery {
     const cards = all.filter(({ addresses }) => addresses.length > 0)
     this.#tickCount = isDeepStrictEqual(cards, this.#cards) ? this.#tickCount + 1 : 0
     this.#cards = cards
-    if (this.#tickCount >= quickTicks && this.#tickCount % usualTicks > 0) return
+    for (const [peer, { at }] of this.#heard) if (at < systemClock.now() - heardMs) this.#heard.delete(peer)
+    const isDue = this.#tickCount % usualTicks === 0 && !cards.every((card) => this.#isSpokenFor(card))
+    if (isDue || this.#isAnswerDue || this.#tickCount < quickTicks) this.#announceEverywhere()
+  }
+
+  /** Whether a connected node with a smaller peer ID announces on this network. */
+  #isSpokenFor(card: Card): boolean {
+    const { peer, isConnected } = this.options
+    return [...this.#heard].some(
+      ([other, { hosts }]) => other < peer && isConnected(other) && [...hosts].some((host) => isBehind(card, host)),
+    )
+  }
+
+  #announceEverywhere(): void {
+    ;[this.#announcedAt, this.#isAnswerDue] = [systemClock.now(), false]
     for (const [family, socket] of this.#sockets) void this.#announce(family, socket)
   }
 
@@ -165,16 +186,17 @@ export class Discovery {
     if (tag !== serviceTag) return onStranger(cluster === undefined || first === undefined ? host : hostOf(first.address), cluster)
     const addresses = found.map(({ address }) => address)
     if (first === undefined || first.by === peer) return
-    if (isOnLink && !addresses.every(isPrivate)) this.#answer(first.by)
+    if (cluster !== undefined) this.#noteAnnouncement(first.by, host)
     onPeer(first.by, addresses, isOnLink)
   }
 
-  /** A new server with a public address may let this one in only after it has heard it. */
-  #answer(peer: string): void {
-    if (this.#answered.has(peer)) return
-    if (this.#answered.size >= answeredMax) this.#answered.clear()
-    this.#answered.add(peer)
-    for (const [family, socket] of this.#sockets) void this.#announce(family, socket)
+  /** A new node must hear this one: it may wait for a dial, or let this one in only then. Answers follow each other no faster than ticks. */
+  #noteAnnouncement(peer: string, host: string): void {
+    const [known, now] = [this.#heard.get(peer), systemClock.now()]
+    if (this.#heard.size < heardMax) this.#heard.set(peer, { hosts: (known?.hosts ?? new Set<string>()).add(host), at: now })
+    if (known !== undefined || this.options.isConnected(peer)) return
+    this.#isAnswerDue = true
+    if (now >= this.#announcedAt + tickMs) this.#announceEverywhere()
   }
 }
 

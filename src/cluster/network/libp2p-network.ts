@@ -3,29 +3,40 @@
  * for libp2p 3.5.2, gossipsub 17.2.2 and yamux 8.0.3. After an upgrade, look in the library whether they still are, and delete those that are not.
  */
 import { getCiphers, hash } from 'node:crypto'
-import { connect } from 'node:net'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { gossipsub, TopicValidatorResult, type GossipSub, type Message } from '@chainsafe/libp2p-gossipsub'
 import { noise, pureJsCrypto } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import { privateKeyFromRaw } from '@libp2p/crypto/keys'
 import { identify, type Identify } from '@libp2p/identify'
-import { start, stop, type Connection, type Libp2p, type PeerDiscovery, type PeerId, type Stream } from '@libp2p/interface'
+import {
+  start,
+  stop,
+  type Connection,
+  type Libp2p,
+  type MultiaddrConnection,
+  type PeerDiscovery,
+  type PeerId,
+  type Stream,
+} from '@libp2p/interface'
 import { mdns } from '@libp2p/mdns'
 import { peerIdFromString } from '@libp2p/peer-id'
 import { tcp } from '@libp2p/tcp'
-import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
+import { multiaddr } from '@multiformats/multiaddr'
 import * as lp from 'it-length-prefixed'
 import { pipe } from 'it-pipe'
 import { createLibp2p } from 'libp2p'
 import { LampfieldError } from '../../model/error.ts'
-import { hostOf, isLoopback, listenChoices } from './address.ts'
+import { hostOf, isLoopback, listenChoices, lookUp } from './address.ts'
 import { Discovery } from './discovery.ts'
 import { Admission, isPrivate } from './admission.ts'
 import { systemClock, type Log } from '../environment.ts'
 import { joinedWrites, rareWindowUpdates } from './fewer-writes.ts'
 import type { Identity } from './identity.ts'
-import type { Network, NetworkHandlers } from './network.ts'
+import { limits } from './limits.ts'
+import { partMaxBytes, type Network, type NetworkHandlers } from './network.ts'
+import { ackPings, Pings } from './pings.ts'
+import { probePort } from './port-probe.ts'
 import { privateNetwork } from './private-network.ts'
 
 // Trap: libp2p calls Promise.withResolvers, which Node 20 does not have.
@@ -56,14 +67,10 @@ type Libp2pNode = Libp2p<{ identify: Identify; pubsub: GossipSub }>
 type Components = Parameters<ReturnType<typeof mdns>>[0]
 
 const publishMaxBytes = 1_000_000
-/** A part of a response. */
-const partMaxBytes = 4 * 1024 * 1024
-const answerMs = 10_000
-/** Until an address responds. */
-const dialMs = 1500
-/** A connection that carries no messages after this time is replaced. While many nodes start on a busy machine, gossipsub needs long. */
-const connectMs = 15_000
-
+/** The progress event of a dial whose address has responded. */
+const responded = 'lampfield:responded'
+/** All nodes answer each query of `@libp2p/mdns`. One at the start is enough, because `Discovery` announces. RFC 6762 allows an hour. */
+const queryMs = 3_600_000
 /** From the end of the last connection with a peer until its record is deleted. */
 const forgetMs = 10_000
 
@@ -76,13 +83,12 @@ export class Libp2pNetwork implements Network {
   /** The host of each peer that receives our messages. */
   readonly #hosts = new Map<string, string>()
   readonly #closed = new WeakSet<Connection>()
-  /** To each peer that this node pings. A new stream takes as long as twenty pings. */
-  readonly #pings = new Map<string, Promise<Stream | undefined>>()
+  /** How long the handshake of each connection took, and its pings. */
+  readonly #lines = new WeakMap<Connection, { readonly handshakeMs: number; readonly pings: Pings }>()
   readonly #stats = { messages_in: 0, messages_out: 0, bytes_in: 0, bytes_out: 0, questions: 0 }
   /** Nodes with another cluster name share neither messages nor syncs nor discovery. */
   readonly #topic: string
   readonly #syncProtocol: string
-  /** Release 0.2 lacks this protocol. Its refusal counts as an ack. */
   readonly #pingProtocol: string
   readonly #serviceTag: string
 
@@ -117,6 +123,7 @@ export class Libp2pNetwork implements Network {
       cluster,
       peer: identity.peerId,
       addresses: () => this.addresses(),
+      isConnected: (peer) => this.#hosts.has(peer),
       isCardChosen: this.#mdns === undefined,
       onPeer: (peer, addresses, isOnLink) => this.#discovered(peer, addresses, isOnLink),
       onStranger: (host, other) => handlers.onObstacle?.({ kind: 'cluster-name', host, cluster: other }),
@@ -131,6 +138,11 @@ export class Libp2pNetwork implements Network {
   async #start(identity: Identity, handlers: NetworkHandlers, listen: readonly string[]): Promise<void> {
     const { clusterKeys, log } = this.options
     const admission = new Admission(() => handlers.knownAddresses?.() ?? [], systemClock, log)
+    const reportData = (peerId: PeerId, socket: MultiaddrConnection): false => {
+      const peer = peerId.toString()
+      socket.addEventListener('message', () => handlers.onData?.(peer))
+      return false
+    }
     const node = await createLibp2p({
       start: false, // Trap: a peer could connect before the listeners below exist.
       privateKey: privateKeyFromRaw(identity.key),
@@ -140,6 +152,9 @@ export class Libp2pNetwork implements Network {
       connectionEncrypters: [noise(getCiphers().includes('chacha20-poly1305') ? {} : { crypto: pureJsCrypto })],
       connectionGater: {
         denyInboundConnection: async ({ remoteAddr }) => this.#isClosed && !(await admission.admits(remoteAddr.toString())),
+        // Only these calls show which peer a socket belongs to.
+        denyInboundUpgradedConnection: reportData,
+        denyOutboundUpgradedConnection: reportData,
       },
       // Trap: libp2p aborts a stream with 4 MiB of unread data, but the default window grows to 16 MiB.
       streamMuxers: [() => rareWindowUpdates(yamux({ enableKeepAlive: false, streamOptions: { maxStreamWindowSize: 2 * 1024 * 1024 } })())],
@@ -147,17 +162,28 @@ export class Libp2pNetwork implements Network {
         // Trap: a second after a listener has opened or closed, libp2p updates its own record, and the process cannot end before. No one reads it.
         for (const type of ['transport:listening', 'transport:close'] as const)
           events.addEventListener(type, (event) => event.stopImmediatePropagation())
-        return clusterKeys.length > 0
-          ? privateNetwork(clusterKeys, log, (host) => handlers.onObstacle?.({ kind: 'cluster-key', host }))()
-          : { protect: async (connection) => joinedWrites(connection) }
+        const onStranger = (host: string): void => handlers.onObstacle?.({ kind: 'cluster-key', host })
+        const keyed = clusterKeys.length > 0 ? privateNetwork(clusterKeys, log, onStranger)() : undefined
+        return {
+          protect: async (connection, options) => {
+            // Trap: libp2p's own first event comes after the cluster key, a round trip later.
+            ;(options as { onProgress?: (event: Event) => void } | undefined)?.onProgress?.(new Event(responded))
+            return keyed?.protect(connection) ?? joinedWrites(connection)
+          },
+        }
       },
-      // Trap: by default libp2p resets the sixth connection per second from one address. When many nodes start at once, a few handshakes at a time
-      // succeed, and all together would reach their time limit.
-      connectionManager: { inboundConnectionThreshold: 1000, maxIncomingPendingConnections: 5 },
+      connectionManager: {
+        inboundConnectionThreshold: 1000, // Trap: by default libp2p resets the sixth connection per second from one address.
+        maxIncomingPendingConnections: 32, // A handshake on a slow line holds its place for long.
+        addressDialTimeout: limits.stepMs, // Trap: it covers the whole handshake, also in a dial that has a signal.
+        inboundUpgradeTimeout: limits.stepMs,
+        inboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
+        outboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
+      },
       // Trap: it takes a stall of this process for the death of all peers. The memberlist detects dead peers.
       connectionMonitor: { enabled: false },
       services: {
-        identify: identify(),
+        identify: identify({ timeout: limits.stepMs }), // Trap: if it fails, gossipsub never uses the connection.
         pubsub: gossipsub({
           globalSignaturePolicy: 'StrictNoSign', // The messages contain their own signature.
           msgIdFn: ({ data }) => hash('sha1', data, 'buffer'),
@@ -191,7 +217,7 @@ export class Libp2pNetwork implements Network {
           this.#addressManager = components.addressManager
           // It cannot be limited to one network card.
           if (this.options.mdns !== false && listen.some((address) => address.startsWith('/ip4/0.0.0.0/')))
-            this.#mdns = mdns({ serviceTag: this.#serviceTag })(components)
+            this.#mdns = mdns({ serviceTag: this.#serviceTag, interval: queryMs })(components)
           return {}
         },
       },
@@ -201,24 +227,27 @@ export class Libp2pNetwork implements Network {
     await node.handle(this.#syncProtocol, (stream, { remotePeer }) => this.#respond(stream, remotePeer.toString()), {
       maxInboundStreams: 256,
     })
-    await node.handle(this.#pingProtocol, (stream, { remotePeer }) => {
-      stream.addEventListener('message', ({ data }) => {
-        handlers.onGreeting?.(remotePeer.toString(), false)
-        try {
-          stream.send(data)
-        } catch {
-          // The connection is about to end.
-        }
-      })
-    })
+    await node.handle(this.#pingProtocol, (stream, { remotePeer }) =>
+      ackPings(stream, () => handlers.onGreeting?.(remotePeer.toString(), false)),
+    )
     await node.start()
   }
 
   async stop(): Promise<void> {
     this.#discovery?.stop()
     await stop(this.#mdns)
+    await Promise.all(this.#node?.getConnections().map((connection) => this.#flush(connection)) ?? [])
     await this.#node?.stop()
     this.#node = undefined
+  }
+
+  /** Waits until a far peer has all that was sent: it acks a ping that follows. */
+  async #flush(connection: Connection): Promise<void> {
+    const { pings } = this.#lines.get(connection) ?? {}
+    if (pings?.roundTripMs === undefined || pings.roundTripMs < limits.nearMs) return
+    // Gossipsub writes a message some turns after it was published.
+    await setImmediate()
+    await Promise.race([pings.send(), sleep(limits.flushMs(pings.roundTripMs), undefined, { ref: false })])
   }
 
   addresses(): string[] {
@@ -239,11 +268,11 @@ export class Libp2pNetwork implements Network {
     const [connection] = this.#running.getConnections(peerIdFromString(peer))
     if (connection === undefined) throw new LampfieldError('peer-unreachable', 'there is no direct connection')
     this.#stats.questions += 1
-    const stream = await connection.newStream(this.#syncProtocol, { signal: AbortSignal.timeout(answerMs), maxOutboundStreams: 256 })
+    const stream = await connection.newStream(this.#syncProtocol, { signal: AbortSignal.timeout(limits.stepMs), maxOutboundStreams: 256 })
     // On a slow link a long answer takes its time. Only silence ends it.
     const silence = setTimeout(
-      () => stream.abort(new LampfieldError('peer-unreachable', `no answer within ${answerMs / 1000} s`)),
-      answerMs,
+      () => stream.abort(new LampfieldError('peer-unreachable', `no answer within ${limits.stepMs / 1000} s`)),
+      limits.stepMs,
     )
     try {
       await pipe([request], encode, sendTo(stream))
@@ -257,20 +286,27 @@ export class Libp2pNetwork implements Network {
     }
   }
 
-  async dial(addresses: readonly string[], peer?: string): Promise<string | undefined> {
+  async dial(addresses: readonly string[], peer?: string, responseMs = limits.responseMs(0)): Promise<string | undefined> {
     let connection: Connection | undefined
-    // Trap: given all addresses, libp2p waits 6 s for each one that does not respond.
+    // Trap: given all addresses, libp2p waits its whole time for each one that does not respond.
     for (const address of addresses) {
       try {
-        connection ??= await this.#connect(multiaddr(peer === undefined ? address : `${address}/p2p/${peer}`))
+        connection ??= await this.#connect(address, peer, responseMs)
       } catch (error) {
         // All servers can have the same list of peers. libp2p does not connect a node with itself.
         if ((error as Error).name === 'InvalidPeerIdError') return this.#node?.peerId.toString()
       }
     }
-    // The memberlist dials only peers whose messages do not arrive. So an old connection is dead, or gossipsub does not use it.
-    if (connection !== undefined && Date.now() - connection.timeline.open > connectMs) this.#close(connection)
-    return connection?.remotePeer.toString()
+    if (connection === undefined) return undefined
+    const [connected, { handshakeMs = 0 } = {}] = [connection.remotePeer.toString(), this.#lines.get(connection)]
+    // If the messages of an old connection do not arrive, it is dead, or gossipsub does not use it.
+    const isUnused = !this.#hosts.has(connected) && Date.now() - connection.timeline.open > handshakeMs + limits.unusedMs(handshakeMs)
+    if (isUnused) this.#close(connection)
+    return connected
+  }
+
+  lookUp(address: string): Promise<string[]> {
+    return lookUp(address)
   }
 
   disconnect(peer: string): void {
@@ -279,38 +315,15 @@ export class Libp2pNetwork implements Network {
   }
 
   greet(peer: string): void {
-    const stream = this.#pings.get(peer) ?? this.#openPings(peer)
-    this.#pings.set(peer, stream)
-    // The data say nothing. What counts is that they come back.
-    stream.then((open) => open?.send(new Uint8Array(1))).catch(() => {}) // It fails while the connection ends.
-  }
-
-  async #openPings(peer: string): Promise<Stream | undefined> {
-    const acked = (): void => this.#handlers?.onGreeting?.(peer, true)
-    const forget = (): void => void this.#pings.delete(peer)
-    try {
-      const stream = await this.#node?.getConnections(peerIdFromString(peer))[0]?.newStream(this.#pingProtocol)
-      stream?.addEventListener('message', acked)
-      stream?.addEventListener('close', forget)
-      if (stream !== undefined) return stream
-    } catch (error) {
-      if ((error as Error).name === 'UnsupportedProtocolError') acked()
-    }
-    forget()
-    return undefined
+    const [connection] = this.#node?.getConnections(peerIdFromString(peer)) ?? []
+    if (connection !== undefined) void this.#lines.get(connection)?.pings.send()
   }
 
   /** It tries three times, because a dying process closes its connections a moment before its port. */
   async isRefused(address: string): Promise<boolean> {
-    const [, , host, , port] = address.split('/')
     for (let attempt = 0; attempt < 3; attempt += 1) {
-      const isRefused = await new Promise<boolean>((resolve) => {
-        const socket = connect({ host: host!, port: Number(port), timeout: 500 })
-        socket.on('connect', () => socket.destroy()).on('timeout', () => socket.destroy())
-        socket.on('error', (error: NodeJS.ErrnoException) => resolve(error.code === 'ECONNREFUSED')).on('close', () => resolve(false))
-      })
-      if (isRefused) return true
-      await sleep(20)
+      if ((await probePort(address, limits.responseMs(limits.slowestMs), 0)) === 'refused') return true
+      await sleep(20, undefined, { ref: false })
     }
     return false
   }
@@ -335,26 +348,45 @@ export class Libp2pNetwork implements Network {
     return this.#node
   }
 
-  async #connect(address: Multiaddr): Promise<Connection | undefined> {
+  async #connect(address: string, peer: string | undefined, responseMs: number): Promise<Connection | undefined> {
+    // Trap: without a peer ID libp2p makes a whole handshake before it notices that it has this connection already.
+    const isThere = ({ remoteAddr }: Connection): boolean => remoteAddr.toString().startsWith(`${address}/`)
+    const open = peer === undefined ? this.#node?.getConnections().find(isThere) : undefined
+    if (open !== undefined) return open
     const limit = new AbortController()
-    const timer = setTimeout(() => limit.abort(), dialMs)
-    // The handshake has libp2p's own limit. On a busy machine it takes long, and a repetition would take as long again.
+    // A process that stood still reads its sockets after its timers.
+    const timer = setTimeout(() => void setImmediate().then(() => respondedAt ?? limit.abort()), responseMs)
+    let respondedAt: number | undefined
     const onProgress = ({ type }: { readonly type: string }): void => {
-      if (type === 'upgrader:encrypt-outbound-connection') clearTimeout(timer)
+      if (type === responded) respondedAt = performance.now()
     }
     try {
-      return await this.#node?.dial(address, { signal: limit.signal, onProgress })
+      return await this.#node?.dial(multiaddr(peer === undefined ? address : `${address}/p2p/${peer}`), {
+        signal: limit.signal,
+        onProgress,
+      })
     } catch (error) {
-      // The other side ended the handshake.
-      if (String(error).includes('ECONNRESET')) this.#handlers?.onObstacle?.({ kind: 'cluster-key', host: hostOf(address.toString()) })
+      if (respondedAt !== undefined && isEndedByPeer(error)) void this.#explainEnd(address, responseMs, performance.now() - respondedAt)
       throw error
     } finally {
       clearTimeout(timer)
     }
   }
 
+  /** The other side ended the handshake after `afterMs`. A node with another key does so when it has read the first bytes, and not before. */
+  async #explainEnd(address: string, responseMs: number, afterMs: number): Promise<void> {
+    const answer = await probePort(address, responseMs, afterMs + limits.responseMs(0) / 2)
+    if (answer === 'open' || answer === 'closed')
+      this.#handlers?.onObstacle?.({ kind: answer === 'open' ? 'cluster-key' : 'no-node', host: hostOf(address) })
+  }
+
   #listen(node: Libp2pNode, handlers: NetworkHandlers): void {
     const { pubsub } = node.services
+    node.addEventListener('connection:open', ({ detail }) => {
+      const peer = detail.remotePeer.toString()
+      const pings = new Pings(detail, this.#pingProtocol, (roundTripMs) => handlers.onGreeting?.(peer, true, roundTripMs))
+      this.#lines.set(detail, { handshakeMs: Date.now() - detail.timeline.open, pings })
+    })
     // Trap: gossipsub opens one stream per peer, on the first connection, and no new one while any connection is left. So all connections of a
     // peer close together with the first one.
     node.addEventListener('connection:close', ({ detail }) => {
@@ -383,7 +415,7 @@ export class Libp2pNetwork implements Network {
       const [connection] = node.getConnections(detail.peerId)
       if (connection === undefined || this.#hosts.has(peer)) return
       this.#hosts.set(peer, connection.remoteAddr.toString().replace(/\/tcp\/.*/, ''))
-      handlers.onConnect(peer)
+      handlers.onConnect(peer, Date.now() - connection.timeline.open)
     })
     this.#mdns?.addEventListener('peer', ({ detail }) => this.#discovered(detail.id.toString(), reachable(detail.multiaddrs), false))
     // The validator alone learns which neighbour delivered a message, and decides whether gossipsub forwards it.
@@ -412,6 +444,8 @@ export class Libp2pNetwork implements Network {
     connection.abort(new Error('replaced or dead'))
   }
 }
+
+const isEndedByPeer = (error: unknown): boolean => /ECONNRESET|EPIPE|Unexpected ?EOF|closed/i.test(String(error))
 
 // Both functions need a limit above that of a published message.
 const encode = (source: Iterable<Uint8Array>): Iterable<Uint8Array> => lp.encode(source, { maxDataLength: partMaxBytes })

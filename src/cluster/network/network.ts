@@ -1,10 +1,15 @@
 /** The port through which the engine reaches other nodes. libp2p and the virtual network implement it. */
 import type { Identity } from './identity.ts'
 
+/** The largest part of a response. */
+export const partMaxBytes: number = 4 * 1024 * 1024
+
 /** Why this node and another one do not connect. */
 export type Obstacle =
   /** They have different cluster keys, or only one of them has one. */
   | { readonly kind: 'cluster-key'; readonly host: string }
+  /** The port accepts connections, and closes each of them before the handshake. */
+  | { readonly kind: 'no-node'; readonly host: string }
   /** Older nodes do not tell the name of their cluster. */
   | { readonly kind: 'cluster-name'; readonly host: string; readonly cluster: string | undefined }
   /** Another program on this host uses the port of discovery alone. */
@@ -14,14 +19,19 @@ export interface NetworkHandlers {
   /** `neighbour` delivered the message; its signature names the author. Returns whether the neighbours of this node need it from here. */
   onMessage(data: Uint8Array, neighbour: string): boolean
   onRequest(peer: string, data: Uint8Array): Iterable<Uint8Array>
-  /** From now on the peer receives what this node publishes. The first messages can be lost while the connection opens in both directions. */
-  onConnect(peer: string): void
+  /**
+   * From now on the peer receives what this node publishes. The first messages can be lost while the connection opens in both directions.
+   * Without the time that this took, the peer counts as near.
+   */
+  onConnect(peer: string, handshakeMs?: number): void
   /** `host` is the address from which the peer was connected. */
   onDisconnect(peer: string, host: string): void
   /** Discovery found a peer on the local network. */
   onDiscover(peer: string, addresses: string[]): void
   /** A connected peer gave a sign of life: a ping, or the ack of one. */
-  onGreeting?(peer: string, isAck: boolean): void
+  onGreeting?(peer: string, isAck: boolean, roundTripMs?: number): void
+  /** Bytes of a connected peer arrived, also those of a message that is not whole yet. */
+  onData?(peer: string): void
   onObstacle?(obstacle: Obstacle): void
   /** The multiaddresses of named peers, of members, and of servers that discovery found. A closed node lets these in. */
   knownAddresses?(): readonly string[]
@@ -38,8 +48,13 @@ export interface Network {
   publish(data: Uint8Array): void
   /** The parts of the answer. It fails when the peer is not connected or does not answer. */
   request(peer: string, data: Uint8Array): AsyncIterable<Uint8Array>
-  /** Tries each address once, and returns the peer that is connected then. Without `peer`, any peer may answer there. */
-  dial(addresses: readonly string[], peer?: string): Promise<string | undefined>
+  /**
+   * Tries each address once, and returns the peer that is connected then. Without `peer`, any peer may answer there. Each address has
+   * `responseMs` to respond, and then all the time that a handshake can take.
+   */
+  dial(addresses: readonly string[], peer?: string, responseMs?: number): Promise<string | undefined>
+  /** All addresses of a multiaddress that has a name. Without it, `dial` gets the name. */
+  lookUp?(address: string): Promise<string[]>
   disconnect(peer: string): void
   /** Pings a connected peer, which acks at once. Without it, the silence of a peer is noticed later in a large cluster. */
   greet?(peer: string): void

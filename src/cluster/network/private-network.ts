@@ -6,10 +6,10 @@ import { byteStream } from '@libp2p/utils'
 import { hostOf } from './address.ts'
 import type { Log } from '../environment.ts'
 import { joinedWrites } from './fewer-writes.ts'
+import { limits } from './limits.ts'
 
 /** The name of a key, which goes first over a connection. It is a hash and tells nothing about the key. */
 const nameBytes = 16
-const nameMs = 2000
 
 /**
  * A libp2p private network that accepts several keys, so that the cluster key can be replaced while the cluster runs. The dialling side uses its
@@ -23,12 +23,15 @@ export function privateNetwork(
   const keys = clusterKeys.map((key) => {
     const digest = createHash('sha256').update(key).digest('hex')
     const psk = Buffer.from(`/key/swarm/psk/1.0.0/\n/base16/\n${digest}`)
-    return { name: createHash('sha256').update(digest).digest().subarray(0, nameBytes), protector: preSharedKey({ psk })() }
+    return {
+      name: createHash('sha256').update(digest).digest().subarray(0, nameBytes),
+      protector: preSharedKey({ psk, timeout: limits.exchangeMs })(),
+    }
   })
   const strangers = new Set<string>()
   const protect = async (connection: MultiaddrConnection): Promise<MessageStream> => {
     const bytes = byteStream(connection)
-    const signal = AbortSignal.timeout(nameMs)
+    const signal = AbortSignal.timeout(limits.exchangeMs)
     if (connection.direction === 'outbound') {
       await bytes.write(keys[0]!.name, { signal })
       bytes.unwrap()

@@ -2,11 +2,13 @@
  * Anti-entropy fetches what gossip did not deliver. A node sends its version vector and the digests of its lasting values to a neighbour, which responds
  * with all that is missing.
  */
+import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import type { Cancel, Clock } from '../environment.ts'
 import { Message, SyncRequest, SyncResponse } from '../feed/messages.ts'
 import type { Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
-import type { Network } from '../network/network.ts'
+import { limits } from '../network/limits.ts'
+import { partMaxBytes, type Network } from '../network/network.ts'
 import { differingStates, encodeRetained, learnRetained } from './lasting.ts'
 import type { Replica } from './replica.ts'
 import type { Replicator } from './replicator.ts'
@@ -14,22 +16,20 @@ import type { Replicator } from './replicator.ts'
 const heartbeatsPerSync = 5
 /** More heartbeats than a node sends between a snapshot and the return to it. */
 const unknownHeartbeats = 1e9
-/** When a response stands still for this time, the next peer is asked as well. */
-const patienceMs = 500
 
 export class AntiEntropy {
-  /** Peers to ask for missing updates, and peers that have not answered yet. */
+  /** When the first response had arrived whole. */
+  firstSyncAt: number | undefined
+  /** Peers to ask for missing updates. */
   readonly #toAsk = new Set<string>()
-  readonly #asked = new Set<string>()
-  #isAsking = false
+  /** Peers whose responses have not ended, and when each was asked or its last part arrived. */
+  readonly #asked = new Map<string, number>()
   #tickCount = 0
   #neighbourTurn = 0
-  /** Cancels the comparison that is due. */
-  stop: Cancel = () => {}
+  #cancelComparison: Cancel = () => {}
+  #cancelNext: Cancel = () => {}
   /** What each member knew of the lasting keys when it asked last. */
   readonly #compared = new WeakMap<Member, string>()
-  /** When the last part of a response arrived. */
-  #answeredAt = 0
 
   constructor(
     readonly replica: Replica,
@@ -47,7 +47,13 @@ export class AntiEntropy {
   /** Fetches everything that a peer has and this node lacks. */
   fetch(peer: string): void {
     this.#toAsk.add(peer)
-    void this.#askNext()
+    this.#askNext()
+  }
+
+  stop(): void {
+    this.#toAsk.clear()
+    this.#cancelComparison()
+    this.#cancelNext()
   }
 
   /** Asks a peer for everything that is missing here, and returns what it has. */
@@ -62,8 +68,11 @@ export class AntiEntropy {
     let response: SyncResponse | undefined
     let lastingParts = 0
     let updates: Uint8Array[] = []
-    for await (const data of network.request(peer, SyncRequest.encode({ heartbeat, versions, lasting }))) {
-      this.#answeredAt = clock.now()
+    // At the first sync the pings have not decided yet, and a line can be narrow.
+    const deflate = Number(this.memberlist.find(peer)?.health.link?.isNear === false)
+    for await (const sent of network.request(peer, SyncRequest.encode({ heartbeat, versions, lasting, deflate }))) {
+      if (this.#asked.has(peer)) this.#asked.set(peer, clock.now())
+      const data = response?.deflate === 1 ? new Uint8Array(inflateRawSync(sent, { maxOutputLength: partMaxBytes })) : sent
       if (response === undefined) {
         response = SyncResponse.decode(data)
         lastingParts = response.lastingParts ?? 0
@@ -81,6 +90,8 @@ export class AntiEntropy {
         updates = []
       }
     }
+    this.firstSyncAt ??= clock.now()
+    this.memberlist.synced(peer)
     return response?.feeds ?? []
   }
 
@@ -103,23 +114,31 @@ export class AntiEntropy {
 
   /** The last lasting values of a feed that has ceased to count can have reached only some nodes. They pass them on once it has ended there too. */
   compareSoon(): void {
-    this.stop()
-    if (this.replicator.isPublishing) this.stop = this.clock.after(this.memberlist.minHeartbeatMs / 2, () => this.#syncWithNeighbour())
+    this.#cancelComparison()
+    if (this.replicator.isPublishing)
+      this.#cancelComparison = this.clock.after(this.memberlist.minHeartbeatMs / 2, () => this.#syncWithNeighbour())
   }
 
   /** The parts of the response to a sync request. */
   respond(peer: string, data: Uint8Array): Iterable<Uint8Array> {
-    const { heartbeat, versions, lasting = [] } = SyncRequest.decode(data)
+    const { heartbeat, versions, lasting = [], deflate = 0 } = SyncRequest.decode(data)
     if (heartbeat.peer === peer) this.memberlist.hear(heartbeat)
     const differing = differingStates(this.replica.states, lasting)
     const [member, remembered] = [this.memberlist.get(peer), JSON.stringify(lasting)]
     // Sync back once per digest. Nodes with different settings never match, and would loop.
     if (differing.length > 0 && this.#compared.get(member) !== remembered) this.fetch(peer)
     this.#compared.set(member, remembered)
-    return this.#responseParts(peer, new Map(versions.map((version) => [version.peer, version.length])), encodeRetained(differing))
+    const known = new Map(versions.map((version) => [version.peer, version.length]))
+    return this.#responseParts(peer, known, encodeRetained(differing), deflate === 1)
   }
 
-  *#responseParts(asker: string, known: ReadonlyMap<string, number>, retained: readonly Uint8Array[]): Generator<Uint8Array> {
+  *#responseParts(
+    asker: string,
+    known: ReadonlyMap<string, number>,
+    retained: readonly Uint8Array[],
+    isDeflated: boolean,
+  ): Generator<Uint8Array> {
+    const pack = (part: Uint8Array): Uint8Array => (isDeflated ? deflateRawSync(part, { level: 3 }) : part)
     this.replica.own.heartbeat({ ...this.replicator.head(), isSigned: true })
     const feeds = this.memberlist.all().map(({ feed }) => feed)
     const { health, passedOnHeartbeat } = this.memberlist.get(asker)
@@ -128,39 +147,46 @@ export class AntiEntropy {
       heartbeat: Math.max(health.heartbeat, passedOnHeartbeat),
       wallMs: Math.max(0, this.clock.wallMs()),
       lastingParts: retained.length,
+      deflate: Number(isDeflated),
     })
-    yield* retained
+    for (const part of retained) yield pack(part)
     for (const feed of feeds) {
       const length = known.get(feed.peer) ?? 0
       // The own feed is always included, because its head is a heartbeat.
       if (feed !== this.replica.own && !(feed.isActive && feed.length > length && feed.canBePassedOn)) continue
-      for (const message of feed.since(length)) yield Message.encode(message)
+      for (const message of feed.since(length)) yield pack(Message.encode(message))
     }
   }
 
-  /** Asks one peer at a time, so that a new node gets each feed only once. */
-  async #askNext(): Promise<void> {
-    const { clock } = this
-    const peer = [...this.#toAsk].find((each) => !this.#asked.has(each))
-    if (this.#isAsking || peer === undefined) return
-    this.#isAsking = true
-    this.#toAsk.delete(peer)
-    this.#asked.add(peer)
-    // A peer that does not answer is dead, or its next heartbeat leads to another sync.
-    const done = this.sync(peer)
-      .catch(() => {})
-      .then(() => {
-        this.#asked.delete(peer)
-        void this.#askNext()
-      })
-    while (this.#asked.has(peer)) {
-      let cancel: Cancel = () => {}
-      await Promise.race([done, new Promise<void>((resolve) => (cancel = clock.after(patienceMs, resolve)))])
-      cancel()
-      if (clock.now() - this.#answeredAt >= patienceMs) break
+  /** Asks one peer at a time, so that a new node gets each feed only once. A near one does not wait for a far one, which can take minutes. */
+  #askNext(): void {
+    this.#cancelNext()
+    const now = this.clock.now()
+    const isNear = (peer: string): boolean => this.memberlist.find(peer)?.health.link?.isNear !== false
+    for (const peer of [...this.#toAsk].sort((a, b) => Number(isNear(b)) - Number(isNear(a)))) {
+      const isAhead = ([other, at]: [string, number]): boolean =>
+        other === peer ||
+        (this.#isProgressing(other, at, now) && (isNear(other) || !isNear(peer) || now < at + limits.progressMs(undefined)))
+      if ([...this.#asked].some(isAhead)) continue
+      this.#toAsk.delete(peer)
+      this.#asked.set(peer, now)
+      void this.#ask(peer)
     }
-    this.#isAsking = false
-    void this.#askNext()
+    if (this.#toAsk.size > 0) this.#cancelNext = this.clock.after(limits.progressMs(undefined) / 2, () => this.#askNext())
+  }
+
+  /** On a slow line one part takes long, and its bytes show the progress. */
+  #isProgressing(peer: string, partAt: number, now: number): boolean {
+    const link = this.memberlist.find(peer)?.health.link
+    if (link?.isNear !== false) return now < partAt + limits.progressMs(undefined)
+    return now < Math.max(partAt, link.dataAt) + limits.progressMs(link.roundTripMs)
+  }
+
+  async #ask(peer: string): Promise<void> {
+    // A peer that does not respond is dead, or its next heartbeat leads to another sync.
+    await this.sync(peer).catch(() => {})
+    this.#asked.delete(peer)
+    this.#askNext()
   }
 
   /** Call it as often as an idle node sends heartbeats. */

@@ -23,6 +23,8 @@ export class Replicator {
   #signedAt = Number.NEGATIVE_INFINITY
   /** Another node suspects this one. */
   #isRefuting = false
+  /** Its last sync responses must repeat that it stops, or they would count as its return. */
+  #leaves = 0
   #cancelHeartbeat: Cancel = () => {}
 
   constructor(
@@ -46,7 +48,8 @@ export class Replicator {
   stop(returnMs: number): void {
     if (this.isPublishing) {
       while (this.own.hasChanges) this.commit()
-      this.#publish(this.own.commit({ ...this.head(), leaves: 1 + returnMs }))
+      this.#leaves = 1 + returnMs
+      this.#publish(this.own.commit(this.head()))
     }
     this.isPublishing = false
     this.#cancelHeartbeat()
@@ -123,7 +126,7 @@ export class Replicator {
     // A suspicion and its refutation must reach every node, also where a connection is dead. So all nodes forward them.
     const connections = this.#isRefuting || suspects.length > 0 ? 0 : this.memberlist.connections().length
     const isSigned = this.#isPartial(connections) || this.clock.now() - this.#signedAt > this.memberlist.minHeartbeatMs / 2
-    return { nextMs, connections, suspects, isSigned }
+    return { nextMs, connections, suspects, isSigned, leaves: this.#leaves }
   }
 
   /** Every message is also a heartbeat. A separate heartbeat follows only when nothing else was published. */

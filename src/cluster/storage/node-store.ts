@@ -28,8 +28,9 @@ export class NodeStore {
   readonly #saved: ReadonlyMap<string, unknown>
   /** The names of the entries on disk. */
   readonly #kept = new Set<string>()
-  /** The addresses on disk, as JSON. */
+  /** The addresses and the far servers on disk, as JSON. */
   #addresses: string | undefined
+  #far: string | undefined
 
   private constructor(storage: Storage | undefined, saved: ReadonlyMap<string, unknown>) {
     this.#storage = storage
@@ -65,6 +66,11 @@ export class NodeStore {
   /** Addresses of other nodes that the last run knew. */
   get addresses(): readonly string[] {
     return (this.#saved.get('addresses') as string[] | undefined) ?? []
+  }
+
+  /** The far servers that the last run knew, and for how long each could be silent. */
+  get far(): Readonly<Record<EntityId, number>> {
+    return (this.#saved.get('far') as Record<EntityId, number> | undefined) ?? {}
   }
 
   /** The entries of the last run whose channels are still published. The others stay on disk. */
@@ -120,6 +126,12 @@ export class NodeStore {
     if (addresses.length === 0 || text === this.#addresses) return
     this.#addresses = text
     void this.#write('addresses', JSON.parse(text)).catch(() => {})
+  }
+
+  keepFar(far: Readonly<Record<EntityId, number>>): void {
+    const text = JSON.stringify(far)
+    if (text !== (this.#far ?? JSON.stringify(this.far))) void this.#write('far', far).catch(() => {})
+    this.#far = text
   }
 
   /** Tries again to write what the disk refused. Any value makes the storage do so. */

@@ -47,6 +47,7 @@ export function Servers({ members, onChoose, onForget }: ServersProps): JSX.Elem
               {isHere(member)
                 ? `${member.status === 'self' ? 'up' : member.status} for ${span(member.statusForMs)}`
                 : `last heard at ${shortTime(Date.now() - member.heardAgoMs)}`}
+              {isHere(member) && member.status !== 'self' && ` · ${member.distance}, may be silent for ${span(member.silenceMaxMs ?? 0)}`}
               {isHere(member) && member.asterisk !== null && (
                 <span data-tone={member.asterisk === 'silent' ? 'bad' : undefined}>
                   {' '}

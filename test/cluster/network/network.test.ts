@@ -7,7 +7,8 @@ import { createIdentity } from '../../../src/cluster/network/identity.ts'
 import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
 import type { Network } from '../../../src/cluster/network/network.ts'
 import { seededRandom, VirtualClock } from '../../../src/testing/virtual-clock.ts'
-import { VirtualLan, VirtualNetwork } from '../../../src/testing/virtual-lan.ts'
+import { VirtualLan } from '../../../src/testing/virtual-lan.ts'
+import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { pass } from '../../wait.ts'
 
 interface Medium {

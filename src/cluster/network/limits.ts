@@ -1,0 +1,28 @@
+/** All time limits of a connection, in one table. They follow from the round trip of the line, or from the slowest one where it is not known yet. */
+
+/** The longest round trip with which servers still connect and stay together. */
+const slowestMs = 4000
+/** Round trips until a new connection carries messages: TCP 1, cluster key 1, noise 2, identify 2, gossipsub 2. */
+export const handshakeTrips = 8
+
+export const limits = {
+  /** A server is near if it has once acked a ping within this time. Load lengthens single round trips, and only distance lengthens all. */
+  nearMs: 5,
+  /** Until an address responds. Most attempts are short, because many addresses lead nowhere. TCP repeats its first packet after a second. */
+  responseMs: (roundTripMs: number): number => Math.max(1500, 1.5 * roundTripMs),
+  slowestMs,
+  /** One exchange, with room for packets that TCP must repeat: the name of the cluster key, its nonce, the protocol of a stream. */
+  exchangeMs: 5 * slowestMs,
+  /** Several exchanges: the handshake, identify, a part of a sync response. */
+  stepMs: 10 * slowestMs,
+  /** A connection that carries no messages so long after its handshake is replaced. While many nodes start on a busy machine, gossipsub needs long. */
+  unusedMs: (handshakeMs: number): number => Math.max(15_000, 3 * handshakeMs),
+  /** For how long a far server can be silent: an outage of 10 s, 3 s to notice its end, and a new connection with a sync. */
+  silenceMs: (roundTripMs: number): number => Math.min(60_000, Math.max(15_000, 13_000 + (handshakeTrips + 4) * roundTripMs)),
+  /** A sync stands still if no byte has arrived for this time. The next peer is then asked as well. */
+  progressMs: (roundTripMs: number | undefined): number => (roundTripMs === undefined ? 500 : 2000 + 2 * roundTripMs),
+  /** A node that stops waits so long until a far peer has its last message. TCP repeats nothing after the end of a connection. */
+  flushMs: (roundTripMs: number): number => Math.min(5000, 1000 + 3 * roundTripMs),
+  /** A node that has met no other one after this time, and is not connecting with one, is the first of its cluster. */
+  aloneMs: 3000,
+} as const
