@@ -143,7 +143,9 @@ export class Inspector {
         `${placeOf(first!)} count, because it started last. Give each server its own entity_id; if a data directory was copied, delete the copy.`,
     }))
     alarms.push(...this.diagnosis.reasons().map((reason) => ({ ...reason, entity: own.entity })))
-    const exposed = this.isOpen ? memberlist.self.description?.addresses.find((address) => !isPrivate(address)) : undefined
+    const exposed = this.isOpen
+      ? memberlist.self.description?.addresses.find((address) => address.startsWith('/ip') && !isPrivate(address))
+      : undefined
     if (exposed !== undefined) {
       const sentence =
         `This server has no cluster key, and listens on the public address ${hostOf(exposed)}: everyone who reaches it can read and change all ` +

@@ -29,6 +29,8 @@ export async function simulateSites(seed: number, { steps = 12, isVerbose = fals
   let away: VirtualServer | undefined
   const faults: (() => never)[] = []
   let fullAt = -Infinity
+  /** On a narrow line, each sync makes the round trip long. */
+  let hasSlowLine = false
 
   function watch(viewer: VirtualServer): void {
     viewer.node.addEventListener('member', ({ detail }) => log(viewer.name, 'sees', detail.name, detail.to))
@@ -74,7 +76,7 @@ export async function simulateSites(seed: number, { steps = 12, isVerbose = fals
   /** For how long a viewer can show the lamp of a server that has fallen silent. Its last message can still be on its way. */
   function staleMs(viewer: VirtualServer, server: VirtualServer): number {
     if (lineOf.get(viewer) === lineOf.get(server)) return stated.nearMs
-    if (fullAt > clock.now() - calmMs || lines.some(({ roundTripMs }) => roundTripMs > 60)) return stated.slowMs + 7000
+    if (fullAt > clock.now() - calmMs || hasSlowLine) return stated.slowMs + 7000
     return stated.farMs + 500
   }
 
@@ -97,6 +99,7 @@ export async function simulateSites(seed: number, { steps = 12, isVerbose = fals
     log('line', lines.length, names, JSON.stringify(options), 'peers', peers)
     const line = hub.line(names, options)
     lines.push(line)
+    hasSlowLine ||= options.roundTripMs > 60 || options.kbitPerSecond < 1000
     for (const server of await cluster.add(names.length, { peers })) lineOf.set(server, line)
   }
   for (const server of servers) {
