@@ -23,6 +23,7 @@ import { hasEnded, type FailureDetector, type MemberStatus } from './membership/
 import { Memberlist } from './membership/memberlist.ts'
 import { AntiEntropy } from './replication/anti-entropy.ts'
 import { hasRoom } from './replication/entry-limit.ts'
+import { handOver } from './replication/hand-over.ts'
 import { keysOnlyOf, tidyUnset } from './replication/lasting.ts'
 import { describeSite } from './membership/sites.ts'
 import { Readiness } from './readiness.ts'
@@ -52,6 +53,11 @@ export interface StartOptions extends WaitOptions {
 export interface StopOptions {
   /** The node expects to be back within this time, at most a minute: until then its entries count. Default 0. */
   readonly returnMs?: number
+  /**
+   * First waits, at most so long, until the connected nodes have all lasting values of this one. Give some seconds where its data directory does
+   * not return, as in a rolling update of containers. Default 0.
+   */
+  readonly handOverMs?: number
 }
 
 export interface SetOptions {
@@ -171,10 +177,12 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   }
 
   /** Leaves the cluster, so that the other nodes drop this node's entries at once, and closes everything. */
-  async stop({ returnMs = 0 }: StopOptions = {}): Promise<void> {
+  async stop({ returnMs = 0, handOverMs = 0 }: StopOptions = {}): Promise<void> {
     await this.#inTurn(async () => {
       if (this.#status !== 'running') return
       this.#status = 'stopping'
+      const { replica, memberlist, antiEntropy } = this.#active
+      if (handOverMs > 0) await handOver(replica.own, memberlist, antiEntropy, this.#settings.clock, handOverMs)
       await this.#end(Math.min(returnMs, returnMaxMs))
     })
   }

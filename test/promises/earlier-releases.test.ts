@@ -146,9 +146,23 @@ test('fields that a later release adds to a message are ignored', () => {
   }
   const withMore = (data: Uint8Array): Uint8Array => Uint8Array.from([...data, 1, 2, 3])
   expect(Message.decode(withMore(Message.encode(message)))).toEqual(message)
-  const request = { heartbeat: message, versions: [{ peer: 'p', length: 1 }], lasting: [{ channel: 'mwi', digest: 2 }], deflate: 1 }
+  const request = {
+    heartbeat: message,
+    versions: [{ peer: 'p', length: 1 }],
+    lasting: [{ channel: 'mwi', digest: 2 }],
+    deflate: 1,
+    missed: ['q'],
+  }
   expect(SyncRequest.decode(withMore(SyncRequest.encode(request)))).toEqual(request)
-  const response = { feeds: [{ peer: 'p', length: 1, counts: 1 }], heartbeat: 2, wallMs: 3, lastingParts: 4, deflate: 1 }
+  const response = {
+    feeds: [{ peer: 'p', length: 1, counts: 1 }],
+    heartbeat: 2,
+    wallMs: 3,
+    lastingParts: 4,
+    deflate: 1,
+    differs: 1,
+    left: ['q'],
+  }
   expect(SyncResponse.decode(withMore(SyncResponse.encode(response)))).toEqual(response)
 })
 

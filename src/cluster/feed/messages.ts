@@ -100,6 +100,8 @@ const syncRequest = struct({
   lasting: later(list(struct({ channel: text, digest: uint }))),
   /** 1: it wants the response compressed. */
   deflate: later(uint),
+  /** The peers that it takes for dead. */
+  missed: later(list(text)),
 })
 
 const syncResponse = struct({
@@ -113,6 +115,10 @@ const syncResponse = struct({
   lastingParts: later(uint),
   /** 1: each of the following parts is compressed. */
   deflate: later(uint),
+  /** 1: its lasting values differ from those of the asking node. */
+  differs: later(uint),
+  /** Those of the missed peers whose goodbye it has heard. */
+  left: later(list(text)),
 })
 export type SyncResponse = ValueOf<typeof syncResponse>
 

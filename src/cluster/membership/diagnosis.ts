@@ -105,11 +105,11 @@ function sentenceOf(obstacle: Obstacle): string {
   if (kind === 'port-taken')
     return 'Another program uses UDP port 5353 alone, so this server hears no other one. End that program, or name the others with peer.'
   if (kind === 'cluster-key')
-    return `${host} has another cluster key, or only one of the two servers has a key: give both the same key_file.`
+    return `${host} has another cluster key, or only one of the two servers has a key: give both the same key_file. "lampfield invite" on one and "lampfield join" on the other do so.`
   if (kind === 'no-node')
     return (
       `${host} accepts connections and closes them at once: no node runs behind its port forward, or the node there has no cluster key and lets ` +
-      'in only hosts that it knows.'
+      'in only hosts that it knows. Then run "lampfield invite" there.'
     )
   const name = obstacle.cluster === undefined ? 'another cluster' : `the cluster ${JSON.stringify(obstacle.cluster)}`
   return `${host} belongs to ${name}: if both belong together, give them the same cluster name.`

@@ -248,6 +248,12 @@ export class FailureDetector {
     if (member !== undefined) this.#endRefused(Object.assign(member, { isRefused }))
   }
 
+  /** Another node has heard the goodbye of a member. */
+  heardLeft(peer: string): void {
+    const member = this.#members.get(peer)
+    if (member?.status === 'dead') this.#end(member, 'left')
+  }
+
   /** An ended member expires with the next tick. */
   forget(peer: string): void {
     this.#become(this.#members.get(peer)!, 'left', 0)

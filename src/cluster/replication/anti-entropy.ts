@@ -3,6 +3,7 @@
  * with all that is missing.
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
+import type { ClusterState } from '../../model/cluster-state.ts'
 import type { Cancel, Clock } from '../environment.ts'
 import { Message, SyncRequest, SyncResponse } from '../feed/messages.ts'
 import type { Member } from '../membership/member.ts'
@@ -58,6 +59,11 @@ export class AntiEntropy {
 
   /** Asks a peer for everything that is missing here, and returns what it has. */
   async sync(peer: string): Promise<SyncResponse['feeds']> {
+    return (await this.exchange(peer))?.feeds ?? []
+  }
+
+  /** The same, with the whole first part of the response. */
+  async exchange(peer: string): Promise<SyncResponse | undefined> {
     const { network, clock } = this
     const askedAt = clock.now()
     const heartbeat = this.replica.own.heartbeat({ ...this.replicator.head(), isSigned: false })
@@ -70,7 +76,8 @@ export class AntiEntropy {
     let updates: Uint8Array[] = []
     // At the first sync the pings have not decided yet, and a line can be narrow.
     const deflate = Number(this.memberlist.find(peer)?.health.link?.isNear === false)
-    for await (const sent of network.request(peer, SyncRequest.encode({ heartbeat, versions, lasting, deflate }))) {
+    const missed = this.memberlist.all().flatMap((member) => (member.status === 'dead' ? member.peer : []))
+    for await (const sent of network.request(peer, SyncRequest.encode({ heartbeat, versions, lasting, deflate, missed }))) {
       if (this.#asked.has(peer)) this.#asked.set(peer, clock.now())
       const data = response?.deflate === 1 ? new Uint8Array(inflateRawSync(sent, { maxOutputLength: partMaxBytes })) : sent
       if (response === undefined) {
@@ -78,6 +85,7 @@ export class AntiEntropy {
         lastingParts = response.lastingParts ?? 0
         this.memberlist.answered(peer, clock.now() - askedAt, response.wallMs)
         this.#noticeRollback(response)
+        for (const left of response.left ?? []) this.memberlist.detector.heardLeft(left)
       } else if (lastingParts > 0) {
         lastingParts -= 1
         this.#learn(data, peer)
@@ -92,7 +100,7 @@ export class AntiEntropy {
     }
     this.firstSyncAt ??= clock.now()
     this.memberlist.synced(peer)
-    return response?.feeds ?? []
+    return response
   }
 
   /** Other neighbours may lack the same lasting values. They see it when this node asks them, and ask back. */
@@ -121,7 +129,7 @@ export class AntiEntropy {
 
   /** The parts of the response to a sync request. */
   respond(peer: string, data: Uint8Array): Iterable<Uint8Array> {
-    const { heartbeat, versions, lasting = [], deflate = 0 } = SyncRequest.decode(data)
+    const { heartbeat, versions, lasting = [], deflate = 0, missed = [] } = SyncRequest.decode(data)
     if (heartbeat.peer === peer) this.memberlist.hear(heartbeat)
     const differing = differingStates(this.replica.states, lasting)
     const [member, remembered] = [this.memberlist.get(peer), JSON.stringify(lasting)]
@@ -129,18 +137,19 @@ export class AntiEntropy {
     if (differing.length > 0 && this.#compared.get(member) !== remembered) this.fetch(peer)
     this.#compared.set(member, remembered)
     const known = new Map(versions.map((version) => [version.peer, version.length]))
-    return this.#responseParts(peer, known, encodeRetained(differing), deflate === 1)
+    return this.#responseParts(peer, known, missed, differing, deflate === 1)
   }
 
   *#responseParts(
     asker: string,
     known: ReadonlyMap<string, number>,
-    retained: readonly Uint8Array[],
+    missed: readonly string[],
+    differing: readonly ClusterState[],
     isDeflated: boolean,
   ): Generator<Uint8Array> {
     const pack = (part: Uint8Array): Uint8Array => (isDeflated ? deflateRawSync(part, { level: 3 }) : part)
     this.replica.own.heartbeat({ ...this.replicator.head(), isSigned: true })
-    const feeds = this.memberlist.all().map(({ feed }) => feed)
+    const [feeds, retained] = [this.memberlist.all().map(({ feed }) => feed), encodeRetained(differing)]
     const { health, passedOnHeartbeat } = this.memberlist.get(asker)
     yield SyncResponse.encode({
       feeds: feeds.map(({ peer, length, isActive }) => ({ peer, length, counts: Number(isActive) })),
@@ -148,6 +157,8 @@ export class AntiEntropy {
       wallMs: Math.max(0, this.clock.wallMs()),
       lastingParts: retained.length,
       deflate: Number(isDeflated),
+      differs: Number(differing.length > 0),
+      left: missed.filter((peer) => this.memberlist.find(peer)?.status === 'left'),
     })
     for (const part of retained) yield pack(part)
     for (const feed of feeds) {
