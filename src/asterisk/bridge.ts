@@ -11,12 +11,12 @@ import { Journal } from './journal.ts'
 import { Link, retryMs } from './link.ts'
 import { systemFiles, systemUdp, type Files, type Udp } from './machine.ts'
 import { Mailboxes } from './mailboxes.ts'
-import { NightSwitches } from './night-switches.ts'
 import { linkStates, type LinkState } from './report.ts'
 import { addressText, type AsteriskSettings } from './settings.ts'
 import { SipSocket } from './sip-socket.ts'
 import { headerOf, type SipHeaders, type SipRequest, type SipResponse } from './sip.ts'
 import { eventPackages, parseStateMessage, type EventPackage } from './state-message.ts'
+import { Switches } from './switches.ts'
 
 /** After this silence, Asterisk is asked for a sign of life. */
 const probeMs = 1000
@@ -74,7 +74,7 @@ export interface BridgeStatus {
   readonly problems: readonly string[]
 }
 
-type Problem = 'silent' | 'mute' | 'entity' | 'journal' | EventPackage
+type Problem = 'silent' | 'mute' | 'entity' | 'journal' | 'dialplan' | 'follow' | EventPackage
 
 /** Watches whether Asterisk is there, and passes its requests to the link of their event package. */
 export class Bridge {
@@ -82,10 +82,11 @@ export class Bridge {
   readonly #clock: Clock
   readonly #files: Files
   readonly #socket: SipSocket
-  readonly #journals: Readonly<Record<'told' | 'steered' | 'counted', Journal>>
+  readonly #journals: Readonly<Record<'told' | 'steered' | 'counted' | 'switched', Journal>>
   readonly #links: Readonly<Record<EventPackage, Link>>
   readonly #devices: Devices
   readonly #mailboxes: Mailboxes
+  readonly #switches: Switches
   readonly #problems = new Map<Problem, string>()
   /** The entity ID of Asterisk, known from its first report. */
   #entity: EntityId | undefined
@@ -115,7 +116,7 @@ export class Bridge {
     const failed = (error: Error | undefined): void =>
       this.#setProblem('journal', error && `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`)
     const journal = (ending: string): Journal => new Journal({ path: this.#path(ending), files, failed })
-    this.#journals = { told: journal(''), steered: journal('.steered'), counted: journal('.counted') }
+    this.#journals = { told: journal(''), steered: journal('.steered'), counted: journal('.counted'), switched: journal('.switched') }
     const link = (event: EventPackage): Link =>
       new Link({
         socket,
@@ -128,12 +129,14 @@ export class Bridge {
       })
     this.#links = { 'asterisk-devicestate': link('asterisk-devicestate'), 'asterisk-mwi': link('asterisk-mwi') }
     const shared = { node, settings, clock, log, ...this.#journals }
+    const setProblem = (sentence: string | undefined): void => this.#setProblem('dialplan', sentence)
+    this.#switches = new Switches({ ...shared, socket, link: this.#links['asterisk-devicestate'], setProblem })
     this.#devices = new Devices({
       ...shared,
       link: this.#links['asterisk-devicestate'],
       isLatest: matcher(...latestDevices),
       entity: () => this.#tellingEntity,
-      switches: new NightSwitches({ socket, settings, log }),
+      switches: this.#switches,
     })
     this.#mailboxes = new Mailboxes({ ...shared, link: this.#links['asterisk-mwi'] })
   }
@@ -143,14 +146,14 @@ export class Bridge {
    * hear of the node and of its states at the same time.
    */
   async prepare(): Promise<void> {
-    await Promise.all([this.#devices.load(await this.#takeSaved()), this.#mailboxes.load()])
+    await Promise.all([this.#devices.load(await this.#takeSaved()), this.#mailboxes.load(), this.#switches.load()])
     await this.#socket.open()
   }
 
   /** Asks Asterisk for its states, and begins to tell it those of other servers. Call it when the node runs. */
   start(): void {
-    this.#devices.start()
-    this.#mailboxes.start()
+    for (const part of this.#parts) part.start()
+    this.#setProblem('follow', this.#switches.obstacle)
     this.#links['asterisk-devicestate'].start(this.#devices)
     this.#links['asterisk-mwi'].start(this.#mailboxes)
     this.#heardMs = this.#tickedMs = this.#clock.now()
@@ -158,8 +161,7 @@ export class Bridge {
     const settle = (): void => {
       if (!this.#options.node.hasJoined() && this.#clock.now() < startedAt + settleMs.most)
         return void this.#timers.push(this.#clock.after(tickMs, settle))
-      this.#devices.settle()
-      this.#mailboxes.settle()
+      for (const part of this.#parts) part.settle()
     }
     const retry = (): void => Object.values(this.#journals).forEach((journal) => journal.retry())
     this.#timers = [
@@ -176,8 +178,7 @@ export class Bridge {
   async stop({ returns = false }: { readonly returns?: boolean } = {}): Promise<void> {
     if (!returns) await this.#devices.withdrawAll()
     for (const cancel of this.#timers.splice(0)) cancel()
-    this.#devices.stop()
-    this.#mailboxes.stop()
+    for (const part of this.#parts) part.stop()
     for (const link of this.#allLinks) link.stop()
     this.#socket.close()
     if (returns && this.#options.node.status === 'running') await this.#save()
@@ -211,6 +212,10 @@ export class Bridge {
       asterisk_malformed: this.#socket.malformed,
       asterisk_refused: this.#socket.refused,
     }
+  }
+
+  get #parts(): readonly [Devices, Mailboxes, Switches] {
+    return [this.#devices, this.#mailboxes, this.#switches]
   }
 
   get #allLinks(): Link[] {
@@ -311,7 +316,10 @@ export class Bridge {
 
   /** Each request is answered with 200, because Asterisk discards a state that is refused. Each state is complete, so any tag is right. */
   #serve(request: SipRequest): { readonly status: number; readonly headers: SipHeaders } {
-    if (request.method !== 'PUBLISH') return { status: request.method === 'OPTIONS' ? 200 : 405, headers: [['allow', 'PUBLISH, OPTIONS']] }
+    const { method } = request
+    if (method === 'MESSAGE') this.#switches.answered(request.body)
+    if (method !== 'PUBLISH')
+      return { status: /^(MESSAGE|OPTIONS)$/.test(method) ? 200 : 405, headers: [['allow', 'PUBLISH, MESSAGE, OPTIONS']] }
     const lifetimeS = Number(headerOf(request, 'expires')) || 3600
     this.#dueMs = this.#clock.now() + lifetimesMax * 1000 * lifetimeS
     const event = eventPackages.find((name) => name === headerOf(request, 'event'))

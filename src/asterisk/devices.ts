@@ -12,9 +12,9 @@ import { ClusterChannel } from './cluster-channel.ts'
 import type { Journal } from './journal.ts'
 import type { Exchange, Link } from './link.ts'
 import { Mirror } from './mirror.ts'
-import type { NightSwitches } from './night-switches.ts'
 import { judge, timeOf, type Report } from './report.ts'
 import type { AsteriskSettings } from './settings.ts'
+import type { Switches } from './switches.ts'
 
 /** For how long a stop withdraws states. */
 const withdrawMaxMs = 10_000
@@ -39,7 +39,7 @@ export interface DevicesOptions {
   readonly isLatest: (device: string) => boolean
   /** The entity ID of Asterisk, which differs from that of the node only in a container. Undefined while it can be that of any node. */
   readonly entity: () => EntityId | undefined
-  readonly switches: NightSwitches
+  readonly switches: Switches
 }
 
 export class Devices implements Exchange {
@@ -125,6 +125,7 @@ export class Devices implements Exchange {
 
   /** Asterisk stores a `Custom:` state only when it sets the state itself. So it starts with any old one, whatever it had before. */
   restarted(): void {
+    this.#options.switches.restarted()
     for (const device of this.#mirror.keys()) {
       this.#options.told.delete(this.#ownName(device))
       this.#mirror.update(device, { held: undefined })
@@ -140,6 +141,7 @@ export class Devices implements Exchange {
   }
 
   reported(device: string, report: Report): void {
+    this.#options.switches.reported(device, report)
     if (!this.#isTaken(device) && !(this.#isTold(device) && this.#isSteered(device))) return
     const { told, isLatest } = this.#options
     const state = report.value === 'NOT_INUSE' && ofOneCall.test(device) ? none : (report.value as DeviceState)
@@ -163,6 +165,7 @@ export class Devices implements Exchange {
   caughtUp(devices: ReadonlySet<string>): void {
     const { node, told, isLatest } = this.#options
     this.#answered.clear()
+    this.#options.switches.caughtUp()
     // Without any report, the entity ID of Asterisk was not known until now.
     if (devices.size === 0) this.accepted()
     for (const device of this.#mirror.keys())
@@ -226,7 +229,7 @@ export class Devices implements Exchange {
     }
     if (state === held && told.length === 0) this.#mirror.update(device, { time: this.#cluster.timeOf(device) })
     if (!this.#isTold(device)) return
-    this.#options.switches.tell(device, state)
+    this.#options.switches.steer(device, state)
     this.#tellOwn(device, state)
   }
 

@@ -28,6 +28,8 @@ export interface Known {
   readonly held?: string | undefined
   /** Values that the node has given to Asterisk, which can still report them. The newest one is last. */
   readonly told: readonly string[]
+  /** Of a key in Asterisk's database: values that it had so lately that its disk can still have them. */
+  readonly unsaved?: readonly string[] | undefined
   /** The time of the newest entry in the cluster, when Asterisk last had its value. */
   readonly time?: number | undefined
 }

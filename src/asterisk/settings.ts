@@ -21,6 +21,8 @@ export interface AsteriskSettings {
   readonly devicesOut?: RegExp
   /** Devices that mean something else on each server. They are neither taken nor told, unless the newest entry of a device counts. */
   readonly devicesLocal?: RegExp
+  /** The switches of users that are the same on all servers. Default: none. */
+  readonly follow?: readonly ('dnd' | 'forwarding')[]
   readonly mailboxesIn?: RegExp
   readonly mailboxesOut?: RegExp
   /** Whether all servers read the same voicemail messages. Default: `auto`, which means that this is not known. */

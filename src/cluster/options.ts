@@ -1,6 +1,6 @@
 /** The options of a node, their defaults and their checks. */
 import { hostname } from 'node:os'
-import { deviceStateChannel, mwiChannel, reducerOf, type AnyChannel, type ChannelReference } from '../model/channel.ts'
+import { databaseChannel, deviceStateChannel, mwiChannel, reducerOf, type AnyChannel, type ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'
 import { invalid } from '../model/error.ts'
 import { nameFault } from '../model/name.ts'
@@ -12,7 +12,7 @@ import type { Storage } from './storage/storage.ts'
 
 /** How a node takes part in a channel. */
 export interface ChannelOption {
-  /** `device_state`, `mwi`, or your own definition. */
+  /** `device_state`, `mwi`, `shared_db` (the texts of `lampfield db`), or your own definition. */
   readonly channel: ChannelReference
   /** Default true. */
   readonly publish?: boolean
@@ -156,5 +156,6 @@ const isChannelOption = (option: ChannelOption | ChannelReference): option is Ch
 function builtIn(name: string, latestDevices: readonly string[]): AnyChannel {
   if (name === 'device_state') return deviceStateChannel(latestDevices)
   if (name === 'mwi') return mwiChannel
-  throw invalid(`"${name}" is not a built-in channel: use device_state, mwi or a definition from defineChannel`)
+  if (name === 'shared_db') return databaseChannel
+  throw invalid(`"${name}" is not a built-in channel: use device_state, mwi, shared_db or a definition from defineChannel`)
 }

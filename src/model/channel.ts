@@ -1,4 +1,5 @@
 /** Event channels: what a kind of state consists of, and the built-in ones. */
+import { databaseKeyFault, databaseTextFault } from './database.ts'
 import { isDeviceState, type DeviceState } from './device-state.ts'
 import { invalid } from './error.ts'
 import { isMailboxCounts, mailboxFault, type MailboxCounts } from './mailbox.ts'
@@ -67,6 +68,7 @@ export type ChannelReference = string | AnyChannel
 export interface BuiltInValues {
   device_state: DeviceState
   mwi: MailboxCounts
+  shared_db: string
 }
 
 /** What one node publishes for a key of the channel. */
@@ -156,6 +158,17 @@ export const mwiChannel: Channel<MailboxCounts> = {
   lasting: true,
   isForgottenWithServer: true,
   keyFault: mailboxFault,
+}
+
+/** Texts for the dialplan, by family and key. The newest one counts until it is changed. */
+export const databaseChannel: Channel<string> = {
+  name: 'shared_db',
+  value: (value): value is string => databaseTextFault(value) === undefined,
+  valueFault: databaseTextFault,
+  reducer: latestReducer<string>(),
+  persistent: true,
+  lasting: true,
+  keyFault: databaseKeyFault,
 }
 
 /** The reducer of one key. */

@@ -34,6 +34,12 @@ export interface ScriptedOptions {
 /** Timers T1, T2 and F of RFC 3261. */
 const timers = { firstMs: 500, longestMs: 4000, giveUpMs: 32_000 }
 
+/** The families of FreePBX that the dialplan of the setup knows, with the state of the lamp when the key is deleted. */
+const families = { dnd: ['DND', 'UNAVAILABLE'], forwarding: ['CF', 'NOT_INUSE'] } as const
+
+/** Asterisk saves its database within this time. */
+const saveMs = 1000
+
 const isCustom = (device: string): boolean => device.startsWith('Custom:')
 
 /**
@@ -63,6 +69,8 @@ export class ScriptedAsterisk {
   isOverloaded = false
   /** The `Custom:` states in its database: those that it has set itself, and not those that it was told. */
   readonly #stored = new Map<string, DeviceState>()
+  /** Takes back the changes of the database that are not saved yet, the last one first. */
+  #unsaved: (() => void)[] = []
   /** By the `Via` header of the request. */
   readonly #answers = new Map<string, string>()
   readonly #tags = new Map<string, Package>()
@@ -125,7 +133,7 @@ export class ScriptedAsterisk {
     this.reloadVoicemail()
   }
 
-  /** Ends the process. Only its database and its spool remain. */
+  /** Ends the process. Only its spool remains, and its database as it was saved. */
   kill(): void {
     this.#socket?.close()
     this.#socket = undefined
@@ -134,6 +142,7 @@ export class ScriptedAsterisk {
     for (const { sending } of this.#outbound.values()) sending?.cancel()
     for (const each of [this.#outbound, this.#tags, this.#answers, this.told, this.mailboxes]) each.clear()
     this.#nextTag = 0
+    for (const undo of this.#unsaved.splice(0)) undo()
     for (const device of this.own.keys()) if (isCustom(device)) this.own.delete(device)
     for (const [device, state] of this.#stored) this.own.set(device, state)
   }
@@ -160,6 +169,23 @@ export class ScriptedAsterisk {
   set(device: string, state: DeviceState): void {
     if (isCustom(device)) this.#stored.set(device, state)
     this.#setOwn(device, state)
+  }
+
+  /** A feature code of FreePBX writes the key, and then sets the lamp. An empty value switches off. */
+  setSwitch(kind: keyof typeof families, number: string, value: string): void {
+    const [family, off] = families[kind]
+    const [key, lamp] = [`${family}/${number}`, `Custom:${family}${number}`]
+    const before = this.database.get(key) ?? ''
+    const write = (text: string): void => {
+      if (text === '') this.database.delete(key)
+      else this.database.set(key, text)
+      this.#stored.set(lamp, text === '' ? off : 'BUSY')
+    }
+    write(value)
+    const undo = (): void => write(before)
+    this.#unsaved.unshift(undo)
+    this.#clock.after(saveMs, () => (this.#unsaved = this.#unsaved.filter((each) => each !== undo)))
+    this.#setOwn(lamp, this.#stored.get(lamp)!)
   }
 
   /** An event that Asterisk does not keep. */
@@ -276,8 +302,13 @@ export class ScriptedAsterisk {
 
   /** The dialplan for messages of the node. */
   #dial(extension: string, body: string): number {
-    if (!/^\d$/.test(extension)) return 404
-    this.database.set(`DAYNIGHT/C${extension}`, body)
+    if (/^\d$/.test(extension)) this.database.set(`DAYNIGHT/C${extension}`, body)
+    else if (extension === 'dnd' || extension === 'forwarding') {
+      const [id, number = '', old, value = ''] = body.split('/')
+      const read = (): string => this.database.get(`${families[extension][0]}/${number}`) ?? ''
+      if (old !== value && old === read()) this.setSwitch(extension, number, value)
+      this.#send(this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', `${id}/${read()}`))
+    } else return 404
     return 202
   }
 

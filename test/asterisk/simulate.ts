@@ -1,6 +1,6 @@
 /**
  * Random histories of two or three PBX servers in virtual time: `npm run simulate:bridge -- [histories] [first seed] [--verbose]`. People and
- * programs change switches and mailboxes, while Asterisks and nodes restart at any moment. They check invariant 11: a shared switch or a
+ * programs change switches, forwardings and mailboxes, while Asterisks and nodes restart at any moment. They check invariant 11: a shared switch or a
  * mailbox changes only when a person or a program changed it.
  */
 import assert, { AssertionError } from 'node:assert/strict'
@@ -14,6 +14,8 @@ import { VirtualSite } from './virtual-site.ts'
 
 const switches = ['Custom:DAYNIGHT0', 'Custom:shift']
 const mailboxes = ['100@default', '101@default']
+/** Do not disturb and the forwarding of a user. */
+const userKeys = ['DND/104', 'CF/104']
 /** A lamp of each server that a program sets. */
 const door = 'Custom:door'
 
@@ -73,10 +75,18 @@ class History {
   async #install(): Promise<void> {
     const spool = this.#isStorageShared ? new Map<string, Counts>() : undefined
     const mailboxStorage = this.#isStorageShared ? 'shared' : 'separate'
-    for (const server of await this.#cluster.add(this.#pick([2, 2, 3]), { latestDevices: switches })) {
+    for (const server of await this.#cluster.add(this.#pick([2, 2, 3]), {
+      latestDevices: switches,
+      channels: ['device_state', 'mwi', 'shared_db'],
+      clusterKey: new Uint8Array(32),
+    })) {
       await server.stop()
       const version = this.#pick([16, 22] as const)
-      const site = new VirtualSite(server, { mailboxStorage }, { version, spool })
+      const site = new VirtualSite(
+        server,
+        { mailboxStorage, follow: ['dnd', 'forwarding'], credentials: { username: 'node', password: 'secret' } },
+        { version, spool },
+      )
       const { asterisk } = site
       this.#sites.push(site)
       for (let phone = this.#pick([1, 9, 40]); phone > 0; phone--) asterisk.own.set(this.#phoneOf(site, phone), 'NOT_INUSE')
@@ -95,6 +105,7 @@ class History {
     const steps: (readonly [isPossible: boolean, weight: number, name: string, run: () => unknown])[] = [
       [asterisk.isBooted, 5, 'a person sets a switch', () => this.#setSwitch(site)],
       [asterisk.isBooted, 4, 'a message is left or heard', () => this.#useMailbox(site)],
+      [asterisk.isBooted, 5, 'a user dials a feature code', () => this.#dialFeature(site)],
       [asterisk.isBooted, 2, 'calls', () => this.#call(site)],
       [asterisk.isBooted, 1, 'core reload', () => asterisk.reload()],
       [asterisk.isBooted, 1, 'voicemail reload', () => asterisk.reloadVoicemail()],
@@ -126,6 +137,15 @@ class History {
     // As the feature code of FreePBX does.
     if (device === switches[0]) site.asterisk.database.set('DAYNIGHT/C0', state === 'INUSE' ? 'NIGHT' : 'DAY')
     site.asterisk.set(device, state)
+  }
+
+  #dialFeature(site: VirtualSite): void {
+    const key = this.#pick(userKeys)
+    const value = this.#pick(key === 'DND/104' ? ['YES', ''] : ['0301', '+49302', ''])
+    const before = site.asterisk.database.get(key) ?? ''
+    // A new target is found later, since the lamp stays as it is.
+    if (before !== value) this.#act(site, key, value).isHeard &&= before === '' || value === ''
+    site.asterisk.setSwitch(key === 'DND/104' ? 'dnd' : 'forwarding', '104', value)
   }
 
   #useMailbox(site: VirtualSite): void {
@@ -207,7 +227,7 @@ class History {
         return
       }
       const name = `${entity} ${key} ${text} ${time}`
-      if (key === door || this.#entries.has(name)) return
+      if (key === door || /^Custom:(DND|CF)/.test(key) || this.#entries.has(name)) return
       this.#entries.add(name)
       this.#log(site, `  publishes ${key} = ${text} at ${time}`)
       // What a server has at its installation replaces nothing.
@@ -238,7 +258,7 @@ class History {
     // A poll makes a lamp blink on its own server.
     await this.#cluster.until(() => this.#differences().length === 0, 1000, 50)
     assert(this.#differences().length === 0, this.#differences().join('; '))
-    for (const key of [...switches, ...mailboxes]) {
+    for (const key of [...switches, ...mailboxes, ...userKeys]) {
       const value = this.#valueOf(this.#sites[0]!.node, key)
       const allowed = this.#allowed(key)
       assert(allowed === undefined || allowed.includes(value), `${key} is ${value}, and must be ${allowed?.join(' or ')}`)
@@ -249,6 +269,7 @@ class History {
   }
 
   #valueOf(node: Node, key: string): string {
+    if (userKeys.includes(key)) return node.get('shared_db', key) ?? ''
     return textOf(node.get(mailboxes.includes(key) ? 'mwi' : 'device_state', key))
   }
 
@@ -262,6 +283,10 @@ class History {
         ['link', bridge!.status().link, 'in step'],
         ...lamps.map(([device, state]) => [device, asterisk.device(device).replace('INVALID', 'UNKNOWN'), state]),
         ...mailboxes.map((mailbox) => [mailbox, countsText(asterisk.mailboxes.get(mailbox)), this.#valueOf(first, mailbox)]),
+        ...userKeys.flatMap((key) => [
+          [key, asterisk.database.get(key) ?? '', this.#valueOf(first, key)],
+          [`the lamp of ${key} on:`, asterisk.device(`Custom:${key.replace('/', '')}`) === 'BUSY', this.#valueOf(first, key) !== ''],
+        ]),
         ['DAYNIGHT/C0', asterisk.database.get('DAYNIGHT/C0'), this.#valueOf(first, switches[0]!) === 'INUSE' ? 'NIGHT' : 'DAY'],
       ]
       return shown.filter(([, is, must]) => is !== must).map(([what, is, must]) => `${server.name} has ${what} ${is}, and not ${must}`)

@@ -1,0 +1,289 @@
+/**
+ * Keeps the keys of Asterisk's database by which calls are routed equal on all servers: see the table in `switch-table.ts`. The cluster has a
+ * night switch as its lamp, and the switch of a user as a text under the name of its key. A report of a user's lamp makes the node read the key.
+ */
+import { randomUUID } from 'node:crypto'
+import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
+import type { Node } from '../cluster/node.ts'
+import type { DeviceState } from '../model/device-state.ts'
+import { ClusterChannel } from './cluster-channel.ts'
+import type { Journal } from './journal.ts'
+import { retryMs, type Link } from './link.ts'
+import { Mirror } from './mirror.ts'
+import { judge, timeOf, type LinkState, type Report } from './report.ts'
+import { addressText, type AsteriskSettings } from './settings.ts'
+import type { SipSocket } from './sip-socket.ts'
+import { authorize, headerOf, type SipHeaders } from './sip.ts'
+import { followedKinds, isSwitchValue, numberIn, switches, type SwitchKind } from './switch-table.ts'
+
+/** A new target of a forwarding leaves its lamp as it is, and newer Asterisks do not report that. So targets are read this often. */
+const rereadMs = 10_000
+
+/** Asterisk saves its database once a second. A crash takes it back to an earlier value, at most by this time. */
+const savedMs = 5000
+
+export interface SwitchesOptions {
+  readonly node: Node
+  readonly socket: SipSocket
+  /** That of the devices. */
+  readonly link: Link
+  readonly settings: AsteriskSettings
+  readonly clock: Clock
+  readonly log: Log
+  /** Keeps what Asterisk's database has. */
+  readonly switched: Journal
+  /** A problem begins, or with undefined ends. */
+  readonly setProblem: (sentence: string | undefined) => void
+}
+
+/** A key that must be compared with the database. */
+interface Task {
+  readonly kind: SwitchKind
+  readonly number: string
+  /** `in step` if a difference must have come about just now. */
+  readonly link: LinkState
+}
+
+/** The message that is on its way. There is one at a time, because the dialplan can run them in another order than they were sent. */
+interface Question {
+  /** Only Asterisk learns it, so no other program can answer. */
+  readonly id: string
+  readonly key: string
+  readonly task: Task
+  readonly writes: boolean
+  readonly cancel: Cancel[]
+}
+
+export class Switches {
+  readonly #options: SwitchesOptions
+  readonly #cluster: ClusterChannel<'shared_db'>
+  readonly #mirror: Mirror
+  readonly #kinds: readonly SwitchKind[]
+  readonly #tasks = new Map<string, Task>()
+  /** The modes of the night switches that all servers share. */
+  readonly #modes = new Map<string, string>()
+  readonly #listening = new AbortController()
+  readonly #warned = new Set<string>()
+  #question: Question | undefined
+  #isSettled = false
+
+  constructor(options: SwitchesOptions) {
+    const { node, log, settings, switched } = options
+    this.#options = options
+    this.#cluster = new ClusterChannel(node, 'shared_db', log)
+    this.#mirror = new Mirror(switched)
+    // Every member of the cluster can write a target, and without a key everyone on the network can be a member.
+    this.#kinds = followedKinds(settings).filter((kind) => kind !== 'forwarding' || node.keyed)
+  }
+
+  /** Why forwardings are not shared, although the settings ask for it. */
+  get obstacle(): string | undefined {
+    const { node, settings } = this.#options
+    if (settings.follow?.includes('forwarding') !== true || this.#kinds.includes('forwarding')) return undefined
+    const need = node.keyed ? 'credentials for Asterisk: run' : 'a cluster key: make one with "lampfield invite", and then run'
+    return `Forwardings are not shared. They send calls to any number, so they need ${need} "lampfield asterisk setup".`
+  }
+
+  async load(): Promise<void> {
+    await this.#mirror.load()
+  }
+
+  /** The node runs. */
+  start(): void {
+    const { node, clock } = this.#options
+    const { signal } = this.#listening
+    for (const name of ['change', 'entry'] as const) {
+      node.addEventListener(name, ({ detail }) => detail.channel === 'shared_db' && this.#clusterChanged(detail.key), { signal })
+    }
+    signal.addEventListener(
+      'abort',
+      every(clock, rereadMs, () => this.#reread()),
+    )
+  }
+
+  /** The node has had time to find the others, so a key that it does not know is new to the cluster. */
+  settle(): void {
+    this.#isSettled = true
+    for (const key of this.#mirror.keys()) this.#clusterChanged(key)
+  }
+
+  stop(): void {
+    this.#listening.abort()
+    this.#endQuestion()
+  }
+
+  /** Makes Asterisk route calls by the state of a shared device, if this is the lamp of a night switch. */
+  steer(device: string, state: DeviceState): void {
+    const { key, lamps, on, off } = switches.night
+    const number = numberIn(device, lamps[0])
+    const position = [on, off].find(({ lamp }) => lamp === state)
+    if (number?.length !== 1 || position === undefined) return
+    this.#modes.set(number, position.value)
+    this.#add(key + number, { kind: 'night', number, link: 'in step' })
+  }
+
+  /** Asterisk reported a device, which can be the lamp of a user's switch. */
+  reported(device: string, { value, link }: Report): void {
+    for (const kind of this.#kinds) {
+      const { key, lamps, on } = switches[kind]
+      const number = numberIn(device, lamps[0])
+      if (number !== undefined && (link === 'in step' || value === on.lamp)) this.#add(key + number, { kind, number, link })
+    }
+  }
+
+  /** Asterisk has started anew. Its database can have lost the last changes. */
+  restarted(): void {
+    this.#endQuestion()
+    for (const key of this.#mirror.keys()) {
+      const { told, unsaved = [] } = this.#mirror.get(key)
+      this.#mirror.update(key, { told: [...unsaved, ...told], unsaved: undefined })
+    }
+  }
+
+  /** The link is in step again. Any key can have changed meanwhile. */
+  caughtUp(): void {
+    if (this.#question !== undefined) this.#tasks.set(this.#question.key, this.#question.task)
+    this.#endQuestion()
+    for (const [key, task] of this.#tasks) this.#tasks.set(key, { ...task, link: 'catching up' })
+    for (const key of [...this.#mirror.keys(), ...this.#cluster.keys()]) this.#compare(key, 'catching up')
+    this.#askNext()
+  }
+
+  #reread(): void {
+    const hasTarget = (key: string): boolean => key.startsWith(switches.forwarding.key) && Boolean(this.#mirror.get(key).held)
+    if (this.#options.link.state === 'in step') for (const key of this.#mirror.keys().filter(hasTarget)) this.#compare(key, 'in step')
+  }
+
+  /** The value that Asterisk must have. Undefined if the cluster has none, or one that is no value of a switch. */
+  #wanted(key: string): string | undefined {
+    const value = this.#cluster.get(key) ?? (this.#cluster.isUnset(key) ? '' : undefined)
+    return value !== undefined && isSwitchValue(value) && this.#options.settings.mode === 'bridge' ? value : undefined
+  }
+
+  #clusterChanged(key: string): void {
+    const { held, told } = this.#mirror.get(key)
+    const wanted = this.#wanted(key)
+    if (this.#options.link.state !== 'in step' || this.#switchOf(key) === undefined) return
+    if (wanted === undefined) {
+      // No server has set it yet. Any change must count more than this value, whose age is not known.
+      if (this.#isSettled && held && this.#cluster.timeOf(key) === undefined) this.#cluster.publish(key, held, { time: 0 })
+    } else if (wanted !== held || told.length > 0) this.#compare(key, held === undefined ? 'catching up' : 'in step')
+    else this.#mirror.update(key, { time: this.#cluster.timeOf(key) })
+  }
+
+  #switchOf(key: string): Omit<Task, 'link'> | undefined {
+    const kind = this.#kinds.find((each) => numberIn(key, switches[each].key) !== undefined)
+    return kind && { kind, number: key.slice(switches[kind].key.length) }
+  }
+
+  #compare(key: string, link: LinkState): void {
+    const found = this.#switchOf(key)
+    if (found !== undefined && !this.#tasks.has(key)) this.#add(key, { ...found, link })
+  }
+
+  #add(key: string, task: Task): void {
+    this.#tasks.set(key, task)
+    this.#askNext()
+  }
+
+  // Messages
+
+  #askNext(): void {
+    const { link, clock } = this.#options
+    const [next] = this.#tasks
+    if (next === undefined || this.#question !== undefined || link.state !== 'in step' || this.#listening.signal.aborted) return
+    const [key, task] = next
+    this.#tasks.delete(key)
+    const { held } = this.#mirror.get(key)
+    // A key that was never read is read first.
+    const value = held === undefined ? '' : (this.#wanted(key) ?? held)
+    const question: Question = { id: randomUUID().replaceAll('-', ''), key, task, writes: value !== (held ?? ''), cancel: [] }
+    this.#question = question
+    question.cancel.push(clock.after(retryMs, () => this.#retry(question)))
+    if (question.writes) this.#mirror.tell(key, value)
+    if (task.kind === 'night') this.#send(question, task.number, this.#modes.get(task.number)!)
+    else this.#send(question, task.kind, [question.id, task.number, held ?? '', value].join('/'))
+  }
+
+  #send(question: Question, extension: string, body: string, challenge?: string): void {
+    const { socket, settings } = this.#options
+    const uri = `sip:${extension}@${addressText(settings.asterisk)}`
+    const answer =
+      challenge === undefined ? undefined : settings.credentials && authorize(challenge, 1, 'MESSAGE', uri, settings.credentials)
+    const headers: SipHeaders = [
+      ['from', `<sip:${settings.name}@${addressText(settings.sipListen)}>;tag=${randomUUID()}`],
+      ['to', `<${uri}>`],
+      ['call-id', randomUUID()],
+      ['cseq', '1 MESSAGE'],
+      ['content-type', 'text/plain'],
+      ...(answer === undefined ? [] : [['authorization', answer] as const]),
+    ]
+    const cancel = socket.request('MESSAGE', uri, headers, body, (response) => {
+      const asked = headerOf(response, 'www-authenticate')
+      if (response.status === 401 && challenge === undefined && asked !== undefined) return this.#send(question, extension, body, asked)
+      if (question.task.kind !== 'night') return response.status >= 300 ? this.#complain() : undefined
+      // The dialplan of earlier releases gives no answer, and a plain Asterisk has none.
+      const advice =
+        'calls on this server do not follow the day/night switch of all servers. If it has FreePBX, run "lampfield asterisk setup"'
+      if (response.status >= 300) this.#warnOnce(advice)
+      this.#endQuestion()
+      this.#askNext()
+    })
+    question.cancel.push(cancel)
+  }
+
+  /** The dialplan sent a message. */
+  answered(body: string): void {
+    const question = this.#question
+    if (question === undefined || !body.startsWith(`${question.id}/`)) return
+    const { key, task } = question
+    const value = body.slice(question.id.length + 1).trim()
+    // Asterisk cannot write. The question is asked again after a pause.
+    if (question.writes && value === this.#mirror.get(key).held) return
+    this.#endQuestion()
+    this.#options.setProblem(undefined)
+    if (isSwitchValue(value)) this.#take(key, { value, first: value, link: task.link })
+    else this.#warnOnce(`${key} stays on this server, because its value has other characters than digits, letters, +, * and #`)
+    this.#askNext()
+  }
+
+  #take(key: string, report: Report): void {
+    const { clock, link } = this.#options
+    const known = this.#mirror.get(key)
+    const { value } = report
+    // A switch that was never used is off.
+    const before = known.held ?? ''
+    const unsaved = before === value ? known.unsaved : [...new Set([...(known.unsaved ?? []), before])]
+    this.#mirror.update(key, { held: value, told: [], unsaved })
+    if (unsaved !== undefined) {
+      clock.after(savedMs, () => {
+        const isSaved = link.state === 'in step' && this.#mirror.get(key).unsaved === unsaved && !this.#listening.signal.aborted
+        if (isSaved) this.#mirror.update(key, { unsaved: undefined })
+      })
+    }
+    if (judge(report, report.link === 'in step' ? { ...known, held: before } : known) === 'change') this.#cluster.publish(key, value, { time: timeOf(report, known) })
+    this.#clusterChanged(key)
+  }
+
+  #retry({ key, task }: Question): void {
+    this.#endQuestion()
+    if (task.kind !== 'night' && this.#options.link.state === 'in step') this.#complain()
+    this.#add(key, this.#tasks.get(key) ?? task)
+  }
+
+  #endQuestion(): void {
+    for (const cancel of this.#question?.cancel ?? []) cancel()
+    this.#question = undefined
+  }
+
+  #complain(): void {
+    this.#options.setProblem(
+      'The dialplan for the setting follow does not answer, so do not disturb and forwarding stay on this server: run "lampfield asterisk setup".',
+    )
+  }
+
+  #warnOnce(sentence: string): void {
+    if (!this.#warned.has(sentence)) this.#options.log.warn(`asterisk: ${sentence}`)
+    this.#warned.add(sentence)
+  }
+}
