@@ -18,9 +18,9 @@ export function pjsipConf(settings: AsteriskSettings, { transport, hasEndpoint =
   const outbound = (event: string): string => `type=outbound-publish
 server_uri=sip:${name}@${addressText(sipListen)}
 event=${event}
-expiration=${expirationS}${transport === undefined ? '' : `\ntransport=${escaped(transport)}`}`
+expiration=${expirationS}${transportLine(transport)}`
   return `; Printed by "lampfield asterisk config". Include this file in pjsip.conf, then run "core reload" in Asterisk.
-${hasEndpoint ? endpointConf(settings) : ''}
+${hasEndpoint ? endpointConf(settings, transport) : ''}
 [${name}-devicestate]
 ${outbound('asterisk-devicestate')}
 
@@ -42,7 +42,7 @@ mailbox_state=yes
 `
 }
 
-function endpointConf(settings: AsteriskSettings): string {
+function endpointConf(settings: AsteriskSettings, transport: string | undefined): string {
   const { name, credentials } = settings
   const auth =
     credentials === undefined
@@ -67,12 +67,12 @@ match=${matchOf(settings)}
 [${name}]
 type=endpoint
 identify_by=${hasAddress ? 'ip' : 'username'}
-message_context=${name}-switch${credentials === undefined ? '' : `\nauth=${name}-auth`}
+message_context=${name}-switch${transportLine(transport)}${credentials === undefined ? '' : `\nauth=${name}-auth`}
 ${hasAddress ? identify : ''}${auth}`
 }
 
 /** The same endpoint for pjsip_wizard.conf. Asterisk reads that file also when it takes its endpoints from a database. */
-export function wizardConf(settings: AsteriskSettings): string {
+export function wizardConf(settings: AsteriskSettings, transport: string | undefined): string {
   const { name, sipListen, credentials } = settings
   const auth =
     credentials === undefined
@@ -87,12 +87,14 @@ remote_hosts=${addressText(sipListen)}
 aor/contact=
 identify/match=${matchOf(settings)}
 endpoint/identify_by=ip
-endpoint/message_context=${name}-switch
+endpoint/message_context=${name}-switch${transportLine(transport)}
 ${auth}`
 }
 
 /** Other programs on this machine can have the same address as the node, but not one that was chosen for the node alone. */
 const matchOf = ({ sipListen }: AsteriskSettings): string =>
   sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1' ? sipListen.host : addressText(sipListen)
+
+const transportLine = (transport: string | undefined): string => (transport === undefined ? '' : `\ntransport=${escaped(transport)}`)
 
 const escaped = (text: string): string => text.replaceAll(';', '\\;')

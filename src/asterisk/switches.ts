@@ -261,7 +261,8 @@ export class Switches {
         if (isSaved) this.#mirror.update(key, { unsaved: undefined })
       })
     }
-    if (judge(report, report.link === 'in step' ? { ...known, held: before } : known) === 'change') this.#cluster.publish(key, value, { time: timeOf(report, known) })
+    if (judge(report, report.link === 'in step' ? { ...known, held: before } : known) === 'change')
+      this.#cluster.publish(key, value, { time: timeOf(report, known) })
     this.#clusterChanged(key)
   }
 

@@ -173,9 +173,9 @@ function checkTogether({ general, hints, asterisk }: Settings, views: readonly S
     check(extensions.has(extension), 'hints.hint', `${extension} has two hints: write all its devices into one`)
     extensions.add(extension)
   }
-  const { username, password, sipListen, asterisk: there } = asterisk
+  const { username, password, passwordFile, sipListen, asterisk: there } = asterisk
   check(
-    (username === undefined) !== (password === undefined),
+    passwordFile === undefined && (username === undefined) !== (password === undefined),
     'asterisk.username',
     'username and password belong together: set both or none',
   )
@@ -183,7 +183,7 @@ function checkTogether({ general, hints, asterisk }: Settings, views: readonly S
   check(isIPv6(sipListen.host) !== isIPv6(there.host), 'asterisk.sip_listen', 'sip_listen and asterisk must both be IPv4 or both be IPv6')
   const isNamed = isIP(there.host) === 0 || isIP(sipListen.host) === 0
   check(
-    isNamed && username === undefined,
+    isNamed && username === undefined && passwordFile === undefined,
     'asterisk.asterisk',
     'Asterisk is on another host, where others can reach it: set username and password',
   )

@@ -5,7 +5,7 @@ import { dirname, join, resolve } from 'node:path'
 import type { Address, AsteriskSettings } from '../asterisk/settings.ts'
 import { parseAddress, parseListen, parsePeer } from '../cluster/network/address.ts'
 import { logLevels } from '../cluster/environment.ts'
-import { unquoted } from '../control/text-file.ts'
+import { readSecretFile, unquoted } from '../control/text-file.ts'
 import { deviceName } from '../model/device-name.ts'
 import { parseEntityId } from '../model/entity-id.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
@@ -182,6 +182,18 @@ export const table = {
     name: one('NAME', 'lampfield', shortName, 'The name of the sections in pjsip.conf.'),
     username: one('NAME', 'none', unless('none', shortName), 'The credentials that Asterisk wants from this node, if it wants any.'),
     password: one('PASSWORD', 'none', unless('none', shortName), 'The password that belongs to username.'),
+    passwordFile: one(
+      'FILE',
+      'none',
+      unless('none', (text, directory) => ({ password: readSecretFile(path(text, directory), 'the password file').text.trim() })),
+      'A file with the password, which other users must not be able to read. Without username, the user is called like the sections. The setup makes one for forwardings.',
+    ),
+    follow: words(
+      'SWITCH',
+      'none',
+      word('dnd', 'forwarding'),
+      'What is the same on all servers with this line, for users that they all have: dnd (do not disturb), forwarding, or both. Run "lampfield asterisk setup" after a change. forwarding needs a cluster key.',
+    ),
     devicesIn: one('REGEX', '.*', regex, 'Only devices that match are taken from Asterisk. Case does not matter.'),
     devicesOut: one('REGEX', '.*', regex, 'Only devices that match are given to Asterisk.'),
     devicesLocal: one(
@@ -224,8 +236,9 @@ type Table = typeof table
 type ValueOf<Row> = Row extends Setting<infer Value> ? Value : never
 
 /** The settings of the bridge to Asterisk, whether or not it is on. */
-export function bridgeSettings({ asterisk: { mode, username, password, ...others } }: Settings): AsteriskSettings {
-  const credentials = username === undefined || password === undefined ? undefined : { username, password }
+export function bridgeSettings({ asterisk: { mode, username, password, passwordFile, ...others } }: Settings): AsteriskSettings {
+  const secret = passwordFile?.password ?? password
+  const credentials = secret === undefined ? undefined : { username: username ?? others.name, password: secret }
   return { ...others, mode: mode === 'observe' ? 'observe' : 'bridge', credentials }
 }
 
@@ -310,7 +323,8 @@ function pattern(text: string): string {
   return text
 }
 
-function path(text: string, directory: string): string {
+/** A path as it is written in a directory. */
+export function path(text: string, directory: string): string {
   return text.startsWith('~/') ? join(homedir(), text.slice(2)) : resolve(directory, text)
 }
 

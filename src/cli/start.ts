@@ -75,19 +75,18 @@ class Service {
     for (const { source, sentence } of warnings) log.warn(`${source}: ${sentence}`)
     const usesDefaultDirectory = views.some(({ name, source }) => name === 'data_dir' && source === 'default')
     const keepsEntityId = isStoreOf01(join(general.dataDir, 'store'))
+    const events = (['device_state', 'mwi'] as const).map((channel) => ({
+      channel,
+      publish: general.publishEvent.includes(channel),
+      subscribe: general.subscribeEvent.includes(channel),
+    }))
     const node = (this.#node = createNode({
       cluster: general.cluster,
       name: general.name,
       // Asterisk takes the same one. Further nodes on this machine have other directories, and need others. Version 0.1 kept its own.
       entityId: general.entityId ?? (usesDefaultDirectory && !keepsEntityId ? interfaceEntityId() : undefined),
       dataDirectory: general.dataDir,
-      channels: (['device_state', 'mwi'] as const)
-        .map((channel) => ({
-          channel,
-          publish: general.publishEvent.includes(channel),
-          subscribe: general.subscribeEvent.includes(channel),
-        }))
-        .filter(({ publish, subscribe }) => publish || subscribe),
+      channels: [...events.filter(({ publish, subscribe }) => publish || subscribe), 'shared_db'],
       latestDevices: reducers.latest,
       listen: general.listen,
       peers: general.peer,

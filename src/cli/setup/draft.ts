@@ -33,6 +33,8 @@ export class Draft {
   readonly #changes = new Map<string, Change>()
   /** A new file beside these gets the owner and the mode of the first that exists, so that Asterisk can read it and others cannot. */
   readonly #models: readonly string[]
+  /** New files that get the owner and the mode of another one. */
+  readonly #likes = new Map<string, string>()
   /** What `restore` does, in the order of `apply`. */
   #undoing: (() => void)[] = []
 
@@ -65,6 +67,12 @@ export class Draft {
     if (after !== this.read(file)) this.#changes.set(file, { file, before, after, reasons: [...new Set([...reasons, reason])] })
   }
 
+  /** Writes a file that gets the owner and the mode of the model. */
+  writeLike(file: string, model: string, content: string, reason: string): void {
+    this.#likes.set(file, model)
+    this.write(file, content, reason)
+  }
+
   /** Changes the lines of a file that exists. */
   edit(file: string, reason: string, change: (lines: string[]) => string[]): void {
     const lines = this.read(file)?.split('\n')
@@ -76,7 +84,7 @@ export class Draft {
     for (const { file, before, after } of this.changes) {
       const directory = dirname(file)
       if (mkdirSync(directory, { recursive: true }) !== undefined) this.#undoing.push(() => rmdirSync(directory))
-      const model = [file, ...this.#models].find((each) => dirname(each) === directory && existsSync(each))
+      const model = this.#likes.get(file) ?? [file, ...this.#models].find((each) => dirname(each) === directory && existsSync(each))
       const rights = model === undefined ? undefined : statSync(model)
       put(file, after, rights)
       this.#undoing.push(() => put(file, before, rights))

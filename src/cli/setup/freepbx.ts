@@ -1,5 +1,6 @@
 /** What the setup adds on a server with FreePBX: the dialplan that makes keys work across servers, and the settings of the node. */
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
+import { switchDialplan } from '../../asterisk/switch-table.ts'
 import { pauseDevice, userDevice, usualDevices } from '../../asterisk/users.ts'
 import { parseHint } from '../../model/hint.ts'
 import { ownHeader } from './marks.ts'
@@ -19,7 +20,7 @@ const devicesLocal = '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE)[0-9]|(park|confbridg
 export async function planFreepbx(site: Site, settings: AsteriskSettings): Promise<(readonly [key: string, value: string])[]> {
   const { name } = settings
   const [pickups, voicemails] = [await extensionsOf('app-pickup'), await extensionsOf('app-dialvm')]
-  const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup(name, pickups), nightSwitch(name)]
+  const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup(name, pickups), switchDialplan(settings)]
   site.writePart('extensions.conf', ownHeader + dialplan.filter(Boolean).join('\n'), 'lamps, pickup and queue agents across servers')
   return [['devices_local', devicesLocal], ...(await unusualUsers()).map((user) => ['user', user] as const)]
 }
@@ -106,13 +107,6 @@ exten => iax2,1,Return(\${IAXPEER(\${ARG1},context)})
 exten => sip,1,Return(\${SIPPEER(\${ARG1},context)})
 `
 }
-
-const nightSwitch = (
-  name: string,
-): string => `; FreePBX routes calls by this database. The node sends the mode of a day/night switch that all servers share.
-[${name}-switch]
-exten => _[0-9],1,Set(DB(DAYNIGHT/C\${EXTEN})=\${MESSAGE(body)})
-`
 
 /** Users with a phone that other servers cannot tell from the number, as values of the setting `user`: `200, DAHDI/1&PJSIP/5001`. */
 async function unusualUsers(): Promise<string[]> {

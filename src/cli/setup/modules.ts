@@ -18,11 +18,15 @@ const needed = [
   'res_pjsip_publish_asterisk.so',
 ]
 
+/** For the dialplan that reads and writes the switches of users. */
+const forFollow = ['res_pjsip_messaging.so', 'func_cut.so', 'func_db.so', 'func_devstate.so', 'func_strings.so']
+
 /** Plans the lines of modules.conf. Returns the modules that must be loaded now. */
-export function planModules(site: Site, { credentials }: AsteriskSettings): string[] {
+export function planModules(site: Site, { credentials, follow = [] }: AsteriskSettings): string[] {
   const { running, obstacles } = site
   // Without it, Asterisk asks nobody for a password.
-  const modules = credentials === undefined ? needed : [...needed, 'res_pjsip_authenticator_digest.so']
+  const forCredentials = credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
+  const modules = [...needed, ...forCredentials, ...(follow.length > 0 ? forFollow : [])]
   const missing = modules.filter((module) => !running.modules.has(module))
   if (!running.hasEntityId) {
     obstacles.push(

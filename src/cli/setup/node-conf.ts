@@ -1,10 +1,11 @@
 /** The lines of lampfield.conf that the setup writes. What the administrator has set stays. */
 import { existsSync } from 'node:fs'
+import { dirname } from 'node:path'
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
 import { readTextFile } from '../../control/text-file.ts'
 import { readConf } from '../conf-file.ts'
 import { configurationFile, faultsError, readConfiguration, type Flags, type SettingView } from '../configuration.ts'
-import { bridgeSettings } from '../settings.ts'
+import { bridgeSettings, path } from '../settings.ts'
 import { inUtf8, type Draft } from './draft.ts'
 import { appended, isMarked, madeLine, marked, unmarked } from './marks.ts'
 
@@ -27,6 +28,12 @@ export class NodeConf {
     this.isOff = configuration.settings.asterisk.mode === 'off'
     this.#views = configuration.views
     this.#lines = existsSync(this.file) ? readTextFile(this.file, 'the configuration file').text.split('\n') : [madeLine, '']
+  }
+
+  /** The path of the cluster key. */
+  get keyFile(): string | undefined {
+    const { value, source } = this.#views.find(({ name }) => name === 'key_file')!
+    return value === 'none' ? undefined : path(String(value), dirname(source))
   }
 
   /** Whether the setup has run on this server. */

@@ -4,6 +4,7 @@ import { addressText, type AsteriskSettings } from '../../asterisk/settings.ts'
 import { planAddresses } from './addresses.ts'
 import { planAdmission } from './admission.ts'
 import { isTrue, placeText, sectionsOfType, variableOf, variablesIn, type AsteriskConf, type Section } from './asterisk-conf.ts'
+import { planPassword, planPasswordRemoval, planSwitches } from './follow.ts'
 import { planFreepbx } from './freepbx.ts'
 import { ownHeader } from './marks.ts'
 import { planModules } from './modules.ts'
@@ -47,11 +48,12 @@ export async function makePlan(running: Survey, node: NodeConf, { held, mailboxS
   const before = site.conf('pjsip.conf')
   const modeSource = node.chosenAt('mode')
   if (node.isOff && modeSource !== undefined) site.obstacles.push(`${modeSource}: mode is off. Remove this setting.`)
-  const modules = planModules(site, node.settings)
+  const [withPassword, ofPassword] = planPassword(site, node)
+  const modules = planModules(site, withPassword)
   const { sipListen, asterisk, transport, transportConf } = await planAddresses(site, node, held)
-  const settings = { ...node.settings, sipListen, asterisk, mailboxStorage: mailboxStorage ?? node.settings.mailboxStorage }
+  const settings = { ...withPassword, sipListen, asterisk, mailboxStorage: mailboxStorage ?? node.settings.mailboxStorage }
 
-  const hasEndpoint = planEndpoint(site, settings)
+  const hasEndpoint = planEndpoint(site, settings, transport)
   const published = ['outbound-publish', 'inbound-publication', 'asterisk-publication'] as const
   requireFile(site, transportConf === '' ? published : ['transport', ...published])
   const ownTransport = transportConf === '' ? '' : `, by a new UDP transport at ${addressText(asterisk)}`
@@ -62,6 +64,7 @@ export async function makePlan(running: Survey, node: NodeConf, { held, mailboxS
   )
   planAdmission(site, settings)
   const ofFreepbx = site.isFreepbx ? await planFreepbx(site, settings) : []
+  if (!site.isFreepbx) planSwitches(site, settings)
   checkRestart(site, before)
 
   const polls = isTrue(variablesIn(site.conf('voicemail.conf'), 'general').findLast(({ name }) => name === 'pollmailboxes')?.value)
@@ -71,6 +74,7 @@ export async function makePlan(running: Survey, node: NodeConf, { held, mailboxS
     ['asterisk', addressText(asterisk)],
     ['sip_listen', addressText(sipListen)],
     ...ofFreepbx,
+    ...ofPassword,
     ...(polls || hasStorage ? [['mailbox_storage', settings.mailboxStorage ?? 'separate'] as const] : []),
   ])
   return { site, settings, modules, needsStorage: polls && !hasStorage && node.chosenAt('mailbox_storage') === undefined }
@@ -81,6 +85,7 @@ export function makeUndoPlan(running: Survey, node: NodeConf): Site {
   const site = new Site(running)
   site.removeAll()
   node.remove(site.draft)
+  planPasswordRemoval(site, node)
   return site
 }
 
@@ -88,14 +93,14 @@ export function makeUndoPlan(running: Survey, node: NodeConf): Site {
  * Returns whether the endpoint of the node stands in pjsip.conf. Where endpoints come from a database, the wizard makes it: a new line in
  * sorcery.conf would count only after a restart of Asterisk.
  */
-function planEndpoint(site: Site, settings: AsteriskSettings): boolean {
+function planEndpoint(site: Site, settings: AsteriskSettings, transport: string | undefined): boolean {
   const types: ObjectType[] = settings.credentials === undefined ? ['endpoint', 'identify'] : ['endpoint', 'identify', 'auth']
   if (types.every((type) => isInFile(site, type)) || !site.running.modules.has('res_pjsip_config_wizard.so')) {
     site.removePart('pjsip_wizard.conf')
     requireFile(site, types)
     return true
   }
-  site.writePart('pjsip_wizard.conf', ownHeader + wizardConf(settings), 'the endpoint of the node, beside those of the database')
+  site.writePart('pjsip_wizard.conf', ownHeader + wizardConf(settings, transport), 'the endpoint of the node, beside those of the database')
   return false
 }
 
