@@ -3,6 +3,7 @@ import { every, systemClock, type Cancel, type Clock, type Log } from '../cluste
 import { dockerAddresses } from '../cluster/network/identity.ts'
 import { limits } from '../cluster/network/limits.ts'
 import type { Node } from '../cluster/node.ts'
+import type { MemberView } from '../cluster/views.ts'
 import type { DeviceState } from '../model/device-state.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import { matcher } from '../model/name.ts'
@@ -62,6 +63,8 @@ export interface BridgeStatus {
   readonly link: LinkState
   /** Whether a device state that the node gave to Asterisk came back: states flow both ways. */
   readonly roundTrip: boolean
+  /** Asterisk does not run here, but on another server with the same entity ID. This is no problem. */
+  readonly standby: boolean
   /** The entity ID that Asterisk reports. Null before its first report. */
   readonly entity: EntityId | null
   /** Devices that Asterisk reports. */
@@ -146,6 +149,7 @@ export class Bridge {
    * hear of the node and of its states at the same time.
    */
   async prepare(): Promise<void> {
+    this.#options.node.standBy(true)
     await Promise.all([this.#devices.load(await this.#takeSaved()), this.#mailboxes.load(), this.#switches.load()])
     await this.#socket.open()
   }
@@ -195,6 +199,7 @@ export class Bridge {
       connected: this.#isConnected,
       link: this.#isConnected ? linkStates.find(isInState)! : 'absent',
       roundTrip: this.#links['asterisk-devicestate'].hasRoundTrip,
+      standby: this.#isStandby,
       entity: this.#entity ?? null,
       devices: this.#isConnected ? this.#devices.count : 0,
       devicesTold: this.#journals.told.size,
@@ -266,6 +271,7 @@ export class Bridge {
     this.#heardMs = this.#clock.now()
     if (this.#isConnected) return
     this.#isConnected = true
+    this.#options.node.standBy(false)
     this.#setProblem('silent', undefined)
     this.#options.log.info(`asterisk: connected with the Asterisk at ${this.#place}`)
   }
@@ -300,6 +306,7 @@ export class Bridge {
 
   #gone(): void {
     this.#isConnected = false
+    this.#options.node.standBy(true)
     this.#dueMs = Number.POSITIVE_INFINITY
     for (const event of eventPackages) this.#setProblem(event, undefined)
     this.#setProblem(
@@ -383,15 +390,25 @@ export class Bridge {
     return `Asterisk at ${this.#place} refuses this node (${status} ${reason}): ${remedy}.`
   }
 
+  /** If no Asterisk of a pair runs, both nodes have a problem. */
+  get #isStandby(): boolean {
+    const { node } = this.#options
+    const isActiveTwin = ({ entity, status, facts }: MemberView): boolean =>
+      entity === node.entity && status === 'alive' && facts['asterisk'] === 'connected'
+    return !this.#isConnected && node.status === 'running' && node.members().some(isActiveTwin)
+  }
+
   /** Both links usually have the same problem. */
   get #sentences(): string[] {
-    return [...new Set(this.#problems.values())]
+    const problems = [...this.#problems].filter(([problem]) => problem !== 'silent' || !this.#isStandby)
+    return [...new Set(problems.map(([, sentence]) => sentence))]
   }
 
   /** Logs a problem when it begins. */
   #setProblem(problem: Problem, sentence: string | undefined): void {
     if (sentence === undefined) return void this.#problems.delete(problem)
-    if (!this.#sentences.includes(sentence)) this.#options.log.warn(`asterisk: ${sentence}`)
+    const isNew = ![...this.#problems.values()].includes(sentence)
     this.#problems.set(problem, sentence)
+    if (isNew && this.#sentences.includes(sentence)) this.#options.log.warn(`asterisk: ${sentence}`)
   }
 }

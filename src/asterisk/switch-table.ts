@@ -2,6 +2,7 @@
  * Switches whose lamp is a device, and whose effect on calls is a key of Asterisk's database, with the names that FreePBX gives them. The node
  * reaches the database through the dialplan in this file: a SIP message needs no further right on the server.
  */
+import { forwardings } from '../model/database.ts'
 import type { DeviceState } from '../model/device-state.ts'
 import { addressText, type AsteriskSettings } from './settings.ts'
 
@@ -20,7 +21,7 @@ export const switches = {
   night: { key: 'DAYNIGHT/C', lamps: ['Custom:DAYNIGHT'], on: { lamp: 'INUSE', value: 'NIGHT' }, off: { lamp: 'NOT_INUSE', value: 'DAY' } },
   dnd: { key: 'DND/', lamps: ['Custom:DND', 'Custom:DEVDND'], on: { lamp: 'BUSY', value: 'YES' }, off: { lamp: 'UNAVAILABLE', value: '' } },
   forwarding: {
-    key: 'CF/',
+    key: forwardings,
     lamps: ['Custom:CF', 'Custom:DEVCF'],
     on: { lamp: 'BUSY', value: undefined },
     off: { lamp: 'NOT_INUSE', value: '' },

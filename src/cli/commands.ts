@@ -49,6 +49,9 @@ function query<Answer>({ ask, show, isWell = () => true, ...command }: Query<Ans
   }
 }
 
+const forOption = { '--for <duration>': 'withdraw it after this time, such as 30s or 8h, unless it is set again' }
+const ttlOf = ({ for: duration }: Call['options']): number | undefined => (duration === undefined ? undefined : durationMs(duration))
+
 /** All commands that ask the running node. */
 export const queries: readonly Command[] = [
   query({
@@ -143,8 +146,9 @@ export const queries: readonly Command[] = [
   {
     usage: 'set <device> <state>',
     help: 'Sets the state that this server reports for a device. A Custom: state is kept on disk.',
-    examples: ['set Custom:mystate INUSE'],
-    run: ({ client, args: [device = '', state = ''] }) => client.setDeviceState(device, parseDeviceState(state)),
+    options: forOption,
+    examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
+    run: ({ client, args: [device = '', state = ''], options }) => client.setDeviceState(device, parseDeviceState(state), ttlOf(options)),
   },
   {
     usage: 'unset <device>',
@@ -190,6 +194,40 @@ export const queries: readonly Command[] = [
     },
   },
   query({
+    usage: 'db show [family]',
+    help: 'Lists the texts that all servers share for their dialplans.',
+    examples: ['db show desk'],
+    ask: (client, [family]) => client.values(family),
+    show: (values, output) =>
+      values.length === 0 ? 'there is no such value' : table(output, values, { KEY: ({ key }) => key, VALUE: ({ value }) => value }),
+  }),
+  {
+    usage: 'db get <family> <key>',
+    help: 'Prints a shared text. Exits with 1 if there is no such key.',
+    examples: ['db get desk 104'],
+    async run({ client, args, terminal: { stdout, stderr } }) {
+      const found = await client.value(args.join('/'))
+      if (found === undefined) stderr.write(`there is no key ${args.join('/')}\n`)
+      else stdout.write(`${found.value}\n`)
+      return found !== undefined
+    },
+  },
+  {
+    usage: 'db put <family> <key> <value>',
+    help: 'Sets a text for all servers. It counts until it is changed, also when this server has ended.',
+    options: forOption,
+    examples: ['db put desk 104 5001'],
+    run: ({ client, args: [family, key, value = ''], options }) => client.putValue(`${family}/${key}`, value, ttlOf(options)),
+  },
+  {
+    usage: 'db del <family> <key>',
+    help: 'Deletes a shared text for all servers.',
+    examples: ['db del desk 104'],
+    async run({ client, args, terminal }) {
+      if (!(await client.deleteValue(args.join('/')))) terminal.stderr.write(`there is no key ${args.join('/')}\n`)
+    },
+  },
+  query({
     usage: 'hints',
     help: 'Lists extensions with their devices, and what phones show for them.',
     ask: (client) => client.hints(),
@@ -207,15 +245,17 @@ export const queries: readonly Command[] = [
     usage: 'explain <device>',
     help: 'Shows why a device has its state: what each server reports, and the rule that decided.',
     options: {
-      '--channel <event>': 'device_state or mwi (default: mwi for a mailbox, else device_state)',
+      '--channel <event>': 'device_state, mwi or shared_db (default: the one that has this name)',
       '--since <duration>': 'also show what happened since then, such as 30m or 1h',
     },
-    examples: ['explain Custom:mystate', 'explain PJSIP/alice --since 1h', 'explain 100@default'],
+    examples: ['explain Custom:mystate', 'explain PJSIP/alice --since 1h', 'explain 100@default', 'explain desk/104'],
     async ask(client, [name = ''], { channel: chosen, since }) {
       const channel = chosen ?? (await channelOf(name, client))
       const key = channel === 'mwi' ? parseMailbox(name) : name
       const explanation = await client.explain(channel, key)
-      return since === undefined ? explanation : { ...explanation, history: await client.history(channel, key, timeBefore(since)) }
+      return since === undefined
+        ? explanation
+        : { ...explanation, history: await client.history(channel, key, new Date(Date.now() - durationMs(since))) }
     },
     show(explanation, output) {
       const { key, value, rule, entries } = explanation
@@ -235,7 +275,7 @@ export const queries: readonly Command[] = [
   {
     usage: 'watch [pattern]',
     help: 'Shows changes of the cluster state as they happen. When the node stops, it waits until the node is back.',
-    options: { '--channel <event>': 'device_state or mwi (default: both)', '--json': 'print one JSON object on each line' },
+    options: { '--channel <event>': 'device_state, mwi or shared_db (default: all)', '--json': 'print one JSON object on each line' },
     examples: ["watch 'PJSIP/*'"],
     async run({ client, args: [pattern], options: { channel, json }, terminal: { stdout, stderr } }) {
       const onConnection = (isConnected: boolean): void =>
@@ -325,11 +365,16 @@ async function reportedBy(server: string, pattern: string | undefined, client: C
   return (await client.entries(server, pattern)).map(({ key, value, time, status }) => ({ name: key, state: String(value), time, status }))
 }
 
-/** Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such as `100@default` has neither. */
+/**
+ * Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such as `100@default` has neither, and a shared text
+ * such as `desk/104` looks like a device.
+ */
 async function channelOf(name: string, client: ControlClient): Promise<string> {
-  if (!/^[^:/]+@[^:/]+$/.test(name)) return 'device_state'
+  const isMailbox = /^[^:/]+@[^:/]+$/.test(name)
+  // Nodes before 0.4 have no texts.
+  if (!isMailbox && (await client.value(name).catch(() => undefined)) === undefined) return 'device_state'
   const { entries } = await client.explain('device_state', name)
-  return entries.length > 0 ? 'device_state' : 'mwi'
+  return entries.length > 0 ? 'device_state' : isMailbox ? 'mwi' : 'shared_db'
 }
 
 /** Undefined for a node without a bridge to Asterisk. */
@@ -360,10 +405,10 @@ function eventText(event: ChangeEvent | EntryEvent, output: Output): string {
 }
 
 /** Reads `90s`, `30m`, `1h` or `2d`. */
-function timeBefore(duration: string): Date {
+function durationMs(duration: string): number {
   const [, number, unit] = /^(\d{1,5})(s|m|h|d)$/.exec(duration) ?? []
   if (number === undefined) throw invalid(`"${duration}" is not a duration such as 30m or 1h`)
-  return new Date(Date.now() - Number(number) * { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }[unit as 's' | 'm' | 'h' | 'd'])
+  return Number(number) * { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }[unit as 's' | 'm' | 'h' | 'd']
 }
 
 function quantile(times: readonly number[], part: number): string {

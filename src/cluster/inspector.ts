@@ -10,7 +10,7 @@ import { pause, type Clock } from './environment.ts'
 import { isComplete, placeOf, type Description, type Member } from './membership/member.ts'
 import type { NodeStore } from './storage/node-store.ts'
 import type { Diagnosis } from './membership/diagnosis.ts'
-import { conflicts } from './membership/election.ts'
+import { conflicts, isStandby } from './membership/election.ts'
 import type { MemberStatus } from './membership/failure-detector.ts'
 import type { Memberlist } from './membership/memberlist.ts'
 import type { AntiEntropy } from './replication/anti-entropy.ts'
@@ -345,7 +345,8 @@ function durationOf(ms: number): string {
 }
 
 /** This is no fault: a site may reach only its head office, and in a large cluster no server connects with all others. */
-const isRelayed = ({ status, isConnected, feed }: Member): boolean => status === 'alive' && !isConnected && feed.isActive
+const isRelayed = (member: Member): boolean =>
+  member.status === 'alive' && !member.isConnected && (member.feed.isActive || isStandby(member))
 
 const rankOf = ({ status }: MemberView): number => Number(status !== 'self')
 

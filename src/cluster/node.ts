@@ -1,6 +1,6 @@
 /** The node, as programs use it. It puts the parts of the engine together, and starts and stops them. */
 import { resolve } from 'node:path'
-import { isLasting, keyFaultOf, type ChannelReference, type SummaryOf, type ValueOf } from '../model/channel.ts'
+import { isLasting, keyFaultOf, type AnyChannel, type ChannelReference, type SummaryOf, type ValueOf } from '../model/channel.ts'
 import type { ClusterState } from '../model/cluster-state.ts'
 import { derivedEntityId, parseEntityId, type EntityId } from '../model/entity-id.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
@@ -9,6 +9,7 @@ import { copyOf, publishable } from '../model/value.ts'
 import { parsePeer } from './network/address.ts'
 import { every, onAbort, pause, type Cancel } from './environment.ts'
 import { TypedEventTarget, type ListenerOptions, type NodeEvent } from './event-target.ts'
+import { Expiries, expiryOf, remainingMs, type Lifetime } from './expiry.ts'
 import { interfaceEntityId } from './network/identity.ts'
 import { Inspector, isNamed, type Alarm } from './inspector.ts'
 import { Libp2pNetwork } from './network/libp2p-network.ts'
@@ -65,6 +66,13 @@ export interface SetOptions {
   readonly kept?: boolean
   /** Since when the value has been true, in milliseconds since 1970. Default: now, and later than all known entries of the key. */
   readonly time?: number
+  /**
+   * Withdraws the value after so many milliseconds, up to 24 days, unless the key is set again. The time goes on during a restart. A lasting value
+   * stays while this node is down, and when another node has set the key since.
+   */
+  readonly ttlMs?: number
+  /** Withdraws the value in the same way when the signal is aborted, or at the next start of the node. Rejects with `aborted` if it already is. */
+  readonly signal?: AbortSignal
 }
 
 export interface WatchOptions<Reference extends ChannelReference> extends WaitOptions {
@@ -99,6 +107,7 @@ interface Running {
   readonly antiEntropy: AntiEntropy
   readonly readiness: Readiness
   readonly inspector: Inspector
+  readonly expiries: Expiries
   /** Aborted when the node stops. */
   readonly ending: AbortController
 }
@@ -120,6 +129,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   /** The last reported status of each entity, and the present alarms by their sentences. */
   readonly #reported = new Map<EntityId, MemberStatus>()
   #alarms = new Map<string, Alarm>()
+  #isStandby = false
   #facts = (): Readonly<Record<string, string>> => ({})
   /** Events that are being delivered. */
   readonly #events: (readonly [name: keyof NodeEvents, detail: any])[] = []
@@ -229,13 +239,15 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     reference: Reference,
     key: string,
     value: ValueOf<Reference>,
-    { kept = true, time }: SetOptions = {},
+    { kept = true, time, ...lifetime }: SetOptions = {},
   ): Promise<void> {
-    const { memberlist, replica, replicator, store, inspector } = this.#active
+    const { memberlist, replica, store, inspector } = this.#active
     const { channel } = this.#published(reference)
     const fault = keyFaultOf(channel, key)
     if (fault !== undefined) throw invalid(`"${key.slice(0, 40)}" is not a key of ${channel.name}: ${fault}`)
     const published = publishable(channel, value)
+    const expiry = expiryOf(lifetime, this.#settings.clock)
+    if (lifetime.signal?.aborted === true) throw aborted(lifetime.signal)
     const isKnownName = replica.states.get(channel.name)?.newest(key) !== undefined
     if (
       replica.own.get(channel.name, key) === undefined &&
@@ -245,8 +257,8 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       throw new LampfieldError('limit-reached', `this server cannot add ${key}: the cluster has too many entries (entries_max)`)
     }
     const entry: Stored = [published, time ?? Math.max(this.#settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)]
-    replicator.set(channel.name, key, entry)
-    await store.keepEntry(channel, key, kept ? entry : undefined)
+    this.#write(channel, key, entry, lifetime)
+    await store.keepEntry(channel, key, kept ? entry : undefined, expiry)
   }
 
   /** Withdraws this node's value of a key, and the value of all nodes if it is a lasting key. Returns whether there was one. */
@@ -259,14 +271,33 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       if (replica.states.get(channel.name)?.get(key) === undefined) return false
       // The other nodes remember this entry too, so that no older value returns.
       const entry: Stored = [null, Math.max(this.#settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)]
-      replicator.set(channel.name, key, entry)
+      this.#write(channel, key, entry)
       await store.keepEntry(channel, key, entry)
       return true
     }
     if (replicator.own.get(channel.name, key) === undefined) return false
-    replicator.set(channel.name, key, undefined)
+    this.#write(channel, key, undefined)
     await store.keepEntry(channel, key, undefined)
     return true
+  }
+
+  #write(channel: AnyChannel, key: string, entry: Stored | undefined, lifetime?: Lifetime): void {
+    const { replica, replicator, expiries, entity } = this.#active
+    expiries.watch(channel.name, key, lifetime, () => this.#expire(channel, key))
+    replicator.set(channel.name, key, entry)
+    // The feed of a standby does not count. A lasting value needs none: nodes pass it on like that of a dead server.
+    if (entry !== undefined && this.#isStandby) replica.states.get(channel.name)!.remember(key, { entity, value: entry[0], time: entry[1] })
+  }
+
+  #expire(channel: AnyChannel, key: string): void {
+    const { replica, expiries, readiness } = this.#active
+    if (isLasting(channel, key)) {
+      // Only a node that has joined knows whether another one has set the key since.
+      if (!readiness.hasJoined()) return expiries.watch(channel.name, key, { ttlMs: testPauseMs }, () => this.#expire(channel, key))
+      if (!replica.states.get(channel.name)!.hasNewest(replica.own, key)) return
+    }
+    // The node reports the trouble with its disk, and tries again.
+    this.unset(channel, key).catch(() => {})
   }
 
   /** What this node itself set for a key, also in a channel that it only publishes. */
@@ -479,6 +510,15 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     this.#describe(this.#active)
   }
 
+  /**
+   * For two servers with one entity ID, of which one works at a time. The entries of a node that stands by count only while the other one does
+   * too, or has ended, and the two cause no alarm. To start as the standby, call it in `prepare`.
+   */
+  standBy(isStandby: boolean): void {
+    this.#isStandby = isStandby
+    this.#describe(this.#active)
+  }
+
   /** Continues as another entity, for a node that learns its entity ID only while it runs. */
   async useEntity(entity: EntityId): Promise<void> {
     const running = this.#active
@@ -593,7 +633,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       !this.keyed && this.#settings.admit !== 'known',
     )
     const parts = { store, network, memberlist, detector, dialler, diagnosis, replica, replicator, antiEntropy, readiness, inspector }
-    return { ...parts, entity: '', incarnation: 0, ending: new AbortController() }
+    return { ...parts, expiries: new Expiries(clock), entity: '', incarnation: 0, ending: new AbortController() }
   }
 
   async #join(running: Running): Promise<void> {
@@ -638,13 +678,19 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     this.#describe(running)
     for (const { channel, key, entry } of store.takeNewest()) replica.states.get(channel)?.remember(key, entry)
     const own = store.takeEntries((channel) => channels.get(channel)?.publish === true)
-    for (const { channel, key, entry } of own) replicator.set(channel, key, entry)
+    for (const { channel: name, key, entry, expiry } of own) {
+      const { channel } = channels.get(name)!
+      const ttlMs = expiry && remainingMs(expiry, clock)
+      if (ttlMs === 0 && !isLasting(channel, key)) store.keepEntry(channel, key, undefined).catch(() => {})
+      else this.#write(channel, key, entry, { ttlMs })
+    }
     dialler.setSeeds(peers, store.addresses)
   }
 
   async #end(returnMs: number): Promise<void> {
     const running = this.#running
     running?.ending.abort()
+    running?.expiries.close()
     for (const watch of this.#watches.keys()) watch.end()
     running?.replicator.stop(returnMs)
     this.#cancelMaintenance()
@@ -675,6 +721,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       addresses,
       facts,
       isTemporary,
+      ...(this.#isStandby && { isStandby: true }),
       heartbeatMs,
       ...describeSite(memberlist.self, memberlist.live()),
     }

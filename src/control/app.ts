@@ -9,6 +9,7 @@ import { Type, type TObject } from 'typebox'
 import type { Log } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { apiRoot, apiVersion } from './client.ts'
+import { databaseRoutes } from './database.ts'
 import { metricsRoute } from './metrics.ts'
 import {
   clusterRoutes,
@@ -117,6 +118,7 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
     await app.register(async (api: App) => add(api, sources), { prefix: apiRoot })
   }
   whereRoutes(app, sources)
+  databaseRoutes(app, sources)
   serverRoutes(app, sources)
   healthRoutes(app, sources)
   metricsRoute(app, sources)

@@ -10,6 +10,7 @@ import { refusal, requestRemote, unreachable, type RemoteNode } from './remote.t
 import type {
   Channel,
   Check,
+  DatabaseValue,
   DeviceState,
   EndEvent,
   EntryView,
@@ -122,10 +123,19 @@ export class ControlClient {
 
   deviceStates = (pattern?: string): Promise<DeviceState[]> => this.#ask('/deviceStates', { query: { pattern } })
   deviceState = (name: string): Promise<DeviceState> => this.#ask(`/deviceStates/${encodeURIComponent(name)}`)
-  setDeviceState = (name: string, deviceState: State): Promise<void> =>
-    this.#ask(`/deviceStates/${encodeURIComponent(name)}`, { method: 'PUT', query: { deviceState } })
+  setDeviceState = (name: string, deviceState: State, ttlMs?: number): Promise<void> =>
+    this.#ask(`/deviceStates/${encodeURIComponent(name)}`, { method: 'PUT', query: { deviceState, ttlMs } })
   /** False if this server had not set the device. */
   unsetDeviceState = (name: string): Promise<boolean> => this.#remove(`/deviceStates/${encodeURIComponent(name)}`)
+
+  values = (family?: string): Promise<DatabaseValue[]> => this.#ask('/db', { query: { family } })
+  /** Undefined if there is no such key. */
+  value = (key: string): Promise<DatabaseValue | undefined> =>
+    this.#ask<DatabaseValue>(`/db/${encodeURIComponent(key)}`).catch(ifNotFound(undefined))
+  putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
+    this.#ask(`/db/${encodeURIComponent(key)}`, { method: 'PUT', query: { value, ttlMs } })
+  /** False if there was no such key. */
+  deleteValue = (key: string): Promise<boolean> => this.#remove(`/db/${encodeURIComponent(key)}`)
 
   mailboxes = (): Promise<Mailbox[]> => this.#ask('/mailboxes')
   /** Undefined if no live server reports the mailbox. */

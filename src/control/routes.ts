@@ -67,7 +67,7 @@ export const about = <Answer extends TSchema, Given extends Input>(
   schema: { operationId, summary, response: { 200: answer, default: failure }, ...(input as Given) },
 })
 /** The same for a route that answers with nothing. */
-const does = <Given extends Input>(operationId: string, summary: string, input: Given) => ({
+export const does = <Given extends Input>(operationId: string, summary: string, input: Given) => ({
   schema: { operationId, summary, response: { 204: Type.Null({ description: 'Done.' }), default: failure }, ...input },
 })
 export const notFound = (message: string): Error => Object.assign(new Error(message), { statusCode: 404 })
@@ -114,14 +114,19 @@ export function nodeRoutes(app: App, { node, streams, program, startedAt, stats 
 
 /** The cluster as this node sees it: `/members`, `/channels`, `/check`, `/roundTrips`, `/explain`, `/history`. */
 export function clusterRoutes(app: App, { node, history }: Sources): void {
+  // Every node has the channel of texts. It is listed where it is used, so that other clusters get the answers that their scripts know.
+  const isListed = ({ channel }: { readonly channel: string }): boolean =>
+    channel !== 'shared_db' || node.channels().some((own) => own.channel === channel && own.keys > 0)
   app.get('/members', about('listMembers', 'All servers of the cluster', listOf(schemas.Member)), () =>
     node.members().map(({ facts, roundTripMs = null, ...member }) => {
       const { version = null, page = null } = facts
       const asterisk = (['connected', 'silent'] as const).find((word) => word === facts['asterisk']) ?? null
-      return { ...member, roundTripMs, version, page, asterisk }
+      return { ...member, channels: member.channels.filter(isListed), roundTripMs, version, page, asterisk }
     }),
   )
-  app.get('/channels', about('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)), () => node.channels())
+  app.get('/channels', about('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)), () =>
+    node.channels().filter(isListed),
+  )
   app.get('/check', about('check', 'Compares this node with all other servers', schemas.Check), async () => {
     const waitMs = Math.max(checkMaxMs, ...node.members().map(({ distance, silenceMaxMs }) => (distance === 'far' ? silenceMaxMs : 0)))
     const report = await node.check({ signal: AbortSignal.timeout(waitMs) })
@@ -175,7 +180,10 @@ export function keyOf(node: Node, channel: string, written: string): string {
 export function deviceStateRoutes(app: App, { node }: Sources): void {
   const params = pathEnd('The device, such as `Custom:night`')
   const search = { querystring: Type.Object({ pattern: Type.Optional(Type.String({ description: '`*` stands for any text.' })) }) }
-  const value = { params, querystring: Type.Object({ deviceState: Type.String({ description: 'Such as INUSE, in any case.' }) }) }
+  const value = {
+    params,
+    querystring: Type.Object({ deviceState: Type.String({ description: 'Such as INUSE, in any case.' }), ttlMs: schemas.ttlMs }),
+  }
   app.get(
     '/deviceStates',
     about('listDeviceStates', 'The cluster state of all devices', listOf(schemas.DeviceState), search),
@@ -195,7 +203,7 @@ export function deviceStateRoutes(app: App, { node }: Sources): void {
     does('setDeviceState', 'Sets what this server reports for a device', value),
     async ({ params, query }, reply) => {
       const name = deviceName(params['*'])
-      await node.set('device_state', name, parseDeviceState(query.deviceState))
+      await node.set('device_state', name, parseDeviceState(query.deviceState), { ttlMs: query.ttlMs })
       // An earlier release can have kept the device as it was typed.
       if (name !== params['*']) await node.unset('device_state', params['*'])
       return reply.code(204).send(null)

@@ -50,6 +50,14 @@ export type Place = Static<typeof Place>
 export const Mailbox = shape('Mailbox', { name: text, old_messages: messages, new_messages: messages })
 export type Mailbox = Static<typeof Mailbox>
 
+/** A text for the dialplan. The key begins with its family: `desk/100`. */
+export const DatabaseValue = shape('DatabaseValue', { key: text, value: text })
+export type DatabaseValue = Static<typeof DatabaseValue>
+
+export const ttlMs = Type.Optional(
+  Type.Integer({ minimum: 1, description: 'It is withdrawn after so many milliseconds, unless it is set again.' }),
+)
+
 const MemberStatus = Type.Enum(['self', 'alive', 'suspect', 'dead', 'left'])
 
 export const Member = shape('Member', {

@@ -4,6 +4,9 @@ import { nameFault } from './name.ts'
 /** With any characters, a text stays below the limit of a value as JSON. */
 const textMaxLength = 1000
 
+/** The family in which FreePBX keeps the targets of forwardings. */
+export const forwardings = 'CF/'
+
 /** States what is wrong with a key such as `desk/100`, or returns undefined. A family can have slashes too: `AMPUSER/100/device`. */
 export const databaseKeyFault = (key: string): string | undefined =>
   /^[^/]+(\/[^/]+)+$/.test(key) ? undefined : 'write a family and a key with a slash between, such as desk/100'

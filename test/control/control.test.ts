@@ -75,6 +75,7 @@ test('each server knows what the programs of the others tell of themselves', asy
 test('every answer has the shape that the OpenAPI description promises', async () => {
   await alpha.node.set('device_state', 'Custom:door', 'RINGING')
   await alpha.node.set('mwi', '7@default', { newMessages: 0, oldMessages: 0 })
+  await alpha.node.set('shared_db', 'desk/7', '5001')
   const { paths } = (await (await api('/openapi.json')).json()) as { paths: Record<string, Record<string, any>> }
   expect(Object.keys(paths)).toContain('/api/v1/deviceStates/{name}')
   for (const [path, { get }] of Object.entries(paths)) {
@@ -83,7 +84,7 @@ test('every answer has the shape that the OpenAPI description promises', async (
     const required = (get.parameters ?? []).filter((parameter: any) => parameter.required).map(({ name }: any) => name)
     expect(required, path).toEqual(path.includes('{name}') ? ['name'] : [])
     if (path.endsWith('/events') || path === '/metrics') continue
-    const name = path.includes('mailboxes') ? '7@default' : 'Custom:door'
+    const name = path.includes('mailboxes') ? '7@default' : path.includes('/db/') ? 'desk/7' : 'Custom:door'
     const response = await fetch(alpha.url + path.replace('{name}', name))
     expect(response.status, path).toBe(200)
     const [type = ''] = response.headers.get('content-type')!.split(';')

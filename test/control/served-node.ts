@@ -29,7 +29,14 @@ export class ServedNode implements AsyncDisposable {
 
   static async start(name: string, others: readonly ServedNode[] = [], options: Partial<ControlOptions> = {}): Promise<ServedNode> {
     const peers = others.flatMap(({ node }) => node.addresses())
-    const node = createNode({ name, cluster: 'control-test', mdns: false, listen: ['127.0.0.1:0'], peers })
+    const node = createNode({
+      name,
+      cluster: 'control-test',
+      mdns: false,
+      listen: ['127.0.0.1:0'],
+      peers,
+      channels: ['device_state', 'mwi', 'shared_db'],
+    })
     await node.start()
     const served = new ServedNode(node, options)
     await served.server.start()

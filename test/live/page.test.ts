@@ -69,6 +69,17 @@ test('a lamp that is set on one page lights on the page of the other server, whi
   await Promise.all([here.close(), there.close()])
 })
 
+test('the page lists shared texts, and shows them as text', async () => {
+  const page = await open(beta.url)
+  await page.locator(lamp('Custom:door')).waitFor()
+  await alpha.node.set('shared_db', 'desk/104', '<b>5001</b>')
+  await page.locator('#values li', { hasText: 'desk/104 <b>5001</b> alpha' }).waitFor()
+  await page.locator('#feed li', { hasText: 'desk/104 <b>5001</b>' }).waitFor()
+  await alpha.node.unset('shared_db', 'desk/104')
+  await page.locator('#values').waitFor({ state: 'detached' })
+  await page.close()
+})
+
 test('people with a phone, a screen reader or a dark room can use it', async () => {
   for (const options of [{}, { colorScheme: 'dark', viewport: { width: 390, height: 844 } }] as const) {
     const page = await open(alpha.url, options)

@@ -75,7 +75,7 @@ export async function makePlan(running: Survey, node: NodeConf, { held, mailboxS
     ['sip_listen', addressText(sipListen)],
     ...ofFreepbx,
     ...ofPassword,
-    ...(polls || hasStorage ? [['mailbox_storage', settings.mailboxStorage ?? 'separate'] as const] : []),
+    ...(polls || hasStorage ? [['mailbox_storage', settings.mailboxStorage === 'shared' ? 'shared' : 'separate'] as const] : []),
   ])
   return { site, settings, modules, needsStorage: polls && !hasStorage && node.chosenAt('mailbox_storage') === undefined }
 }

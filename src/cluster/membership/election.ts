@@ -1,6 +1,6 @@
 /**
- * Chooses the feeds that count: of all live nodes of an entity the one that started last. The start is part of the signed feed, so all nodes choose the
- * same one.
+ * Chooses the feeds that count: of all live nodes of an entity the one that started last, and one that stands by only if all do. Both are part of
+ * the signed feed, so all nodes choose the same one.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import { isLive } from './failure-detector.ts'
@@ -8,6 +8,8 @@ import { isComplete, type Member } from './member.ts'
 
 /** Two nodes of one entity are a conflict when the older one still runs so long after the newer one appeared. */
 const conflictMs = 1000
+/** When one node of a pair takes over, the other one notices within this time that it must stand by. */
+const takeOverMs = 6000
 
 type WasHeard = (member: Member, since: number) => boolean
 
@@ -30,22 +32,27 @@ export function conflicts(all: readonly Member[], wasHeard: WasHeard): Member[][
   const byEntity = new Map<EntityId, Member[]>()
   for (const member of all) {
     const { entity } = member.feed
-    if (member.status === 'alive' && entity !== '') byEntity.set(entity, [...(byEntity.get(entity) ?? []), member])
+    if (member.status === 'alive' && entity !== '' && !isStandby(member)) byEntity.set(entity, [...(byEntity.get(entity) ?? []), member])
   }
-  const rivals = [...byEntity.values()].map((members) => members.sort((a, b) => (startedLater(a, b) ? -1 : 1)))
-  return rivals.filter(([newest, next]) => next !== undefined && wasHeard(next, newest!.health.appearedAt + conflictMs))
+  const rivals = [...byEntity.values()].map((members) => members.sort((a, b) => (precedes(a, b) ? -1 : 1)))
+  const since = (first: Member, next: Member): number =>
+    Math.max(first.health.appearedAt + conflictMs, first.stoodByAt + takeOverMs, next.stoodByAt + takeOverMs)
+  return rivals.filter(([first, next]) => next !== undefined && wasHeard(next, since(first!, next)))
 }
 
 function newestOf(members: readonly Member[]): Map<EntityId, Member> {
   const newest = new Map<EntityId, Member>()
   for (const member of members) {
     const known = newest.get(member.feed.entity)
-    if (known === undefined || startedLater(member, known)) newest.set(member.feed.entity, member)
+    if (known === undefined || precedes(member, known)) newest.set(member.feed.entity, member)
   }
   return newest
 }
 
-function startedLater(a: Member, b: Member): boolean {
+export const isStandby = ({ description }: Member): boolean => description?.isStandby === true
+
+function precedes(a: Member, b: Member): boolean {
+  if (isStandby(a) !== isStandby(b)) return isStandby(b)
   const [first, second] = [a.description?.incarnation ?? 0, b.description?.incarnation ?? 0]
   return first === second ? a.peer > b.peer : first > second
 }

@@ -18,6 +18,8 @@ export interface Description {
   readonly addresses: readonly string[]
   /** It keeps nothing, so after a restart it will be another entity. */
   readonly isTemporary?: boolean
+  /** It counts only while no other node of its entity runs. Older nodes do not know this. */
+  readonly isStandby?: boolean
   /** What the program around the node tells of itself. Older nodes tell nothing. */
   readonly facts?: Readonly<Record<string, string>>
   /** Ended nodes of servers that were taken away. Every node drops them from its list. */
@@ -53,6 +55,8 @@ export class MemberRecord {
   passedOnHeartbeat = 0
   /** Its entries have counted. Those of an earlier node of its entity then do not return, even while its copy lacks updates. */
   hasCounted = false
+  /** When it last stood by. */
+  stoodByAt = Number.NEGATIVE_INFINITY
   /** It publishes more entries than this node stores. */
   isIgnored = false
   roundTripMs: number | undefined

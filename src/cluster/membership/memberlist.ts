@@ -128,7 +128,9 @@ export class Memberlist {
 
   /** The feed of a member does not count without a description. */
   describe(peer: string, description: Description | undefined): void {
-    this.#record(peer).description = description
+    const member = this.#record(peer)
+    if (member.description?.isStandby === true) member.stoodByAt = this.clock.now()
+    member.description = description
   }
 
   /** Notes how many entries this node has. */

@@ -15,6 +15,15 @@ export interface KeptEntry {
   readonly channel: string
   readonly key: string
   readonly entry: Stored
+  readonly expiry: Expiry | undefined
+}
+
+/** When an entry ends by itself. */
+export interface Expiry {
+  /** Milliseconds since 1970. */
+  readonly endMs: number
+  /** A clock that is set back does not make it last longer than this after a restart. */
+  readonly ttlMs: number
 }
 
 type Place = { readonly storage?: () => Promise<Storage>; readonly dataDirectory?: string }
@@ -79,7 +88,10 @@ export class NodeStore {
       const [, channel = '', key = ''] = /^entry\/([^/]+)\/(.+)$/s.exec(name) ?? []
       if (!isPublished(channel)) return []
       this.#kept.add(name)
-      return { channel, key, entry: entry as Stored }
+      // An earlier release can have replaced the entry, and does not know its expiry.
+      const [time, expiry] = (this.#saved.get(`expiry/${channel}/${key}`) ?? []) as [number?, Expiry?]
+      if (expiry !== undefined) this.#kept.add(`expiry/${channel}/${key}`)
+      return { channel, key, entry: entry as Stored, expiry: time === (entry as Stored)[1] ? expiry : undefined }
     })
   }
 
@@ -112,12 +124,17 @@ export class NodeStore {
   }
 
   /** Writes a persistent entry, or deletes it with undefined. */
-  async keepEntry(channel: AnyChannel, key: string, entry: Stored | undefined): Promise<void> {
+  async keepEntry(channel: AnyChannel, key: string, entry: Stored | undefined, expiry?: Expiry): Promise<void> {
     if (this.#storage === undefined || !isPersistent(channel, key)) return
-    const name = `entry/${channel.name}/${key}`
-    if (entry !== undefined) this.#kept.add(name)
-    else if (!this.#kept.delete(name)) return
-    await this.#write(name, entry)
+    const keep = async (name: string, value: unknown): Promise<void> => {
+      if (value !== undefined) this.#kept.add(name)
+      if (value !== undefined || this.#kept.delete(name)) await this.#write(name, value)
+    }
+    // What is written at the same time reaches the disk as a whole or not at all.
+    await Promise.all([
+      keep(`entry/${channel.name}/${key}`, entry),
+      keep(`expiry/${channel.name}/${key}`, entry && expiry && [entry[1], expiry]),
+    ])
   }
 
   /** Writes the addresses of connected nodes if they changed. Without connections the last ones remain. */

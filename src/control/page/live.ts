@@ -45,7 +45,7 @@ export class Live {
   connection: 'connecting' | 'live' | 'lost' | 'refused' = 'connecting'
   /** When the node last answered. */
   heardAt = Date.now()
-  readonly states: Record<string, Map<string, Known>> = { device_state: new Map(), mwi: new Map() }
+  readonly states: Record<string, Map<string, Known>> = { device_state: new Map(), mwi: new Map(), shared_db: new Map() }
   readonly #incoming = new Map<string, Map<string, Known>>()
   /** The devices of each dead server by its peer ID, as they were when it died. */
   readonly #lastKnown = new Map<string, ReadonlyMap<string, Known>>()
@@ -89,6 +89,10 @@ export class Live {
 
   get sortedMailboxes(): readonly string[] {
     return this.#sorted('mwi', () => [])
+  }
+
+  get sortedValues(): readonly string[] {
+    return this.#sorted('shared_db', () => [])
   }
 
   nameOf(entity: string | null): string {

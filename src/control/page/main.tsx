@@ -7,7 +7,7 @@ import { CheckResult, Explain, Forget } from './dialogs.tsx'
 import { Lamps } from './lamps.tsx'
 import { Live } from './live.ts'
 import { searchFor } from './search.ts'
-import { Feed, Hints, isHere, Mailboxes, Servers, SetState } from './side.tsx'
+import { Feed, Hints, isHere, Mailboxes, Servers, SetState, Values } from './side.tsx'
 import { clockTime } from './words.ts'
 
 const noticeMs = 6000
@@ -74,6 +74,7 @@ function App({ live }: { readonly live: Live }): JSX.Element {
           <Feed live={live} search={search} />
           <Hints live={live} search={search} onChoose={setDevice} />
           <Mailboxes live={live} search={search} />
+          <Values live={live} search={search} />
         </div>
       </main>
       <nav aria-label="Parts of the page">

@@ -224,6 +224,11 @@ function partsOf(event: StreamedEvent): Findable {
     : { names: [event.key], server: event.entityName, state: event.value }
 }
 
+function valueText(channel: string, value: unknown): string {
+  if (channel === 'shared_db') return (value as string | null) ?? 'Deleted'
+  return typeof value === 'object' && value !== null ? messagesOf(value as MailboxCounts) : wordOf(value)
+}
+
 function sentenceOf(event: StreamedEvent): JSX.Element {
   if (event.type === 'alarm') return <span>{event.phase === 'over' ? `This is over: ${event.sentence}` : event.sentence}</span>
   if (event.type === 'member')
@@ -241,7 +246,7 @@ function sentenceOf(event: StreamedEvent): JSX.Element {
       <b>
         <Name>{names[0]!}</Name>
       </b>{' '}
-      {typeof state === 'object' && state !== null ? messagesOf(state as MailboxCounts) : wordOf(state)}{' '}
+      <Name>{valueText(event.channel, state)}</Name>{' '}
       <small>
         <Name>{server!}</Name>
       </small>
@@ -312,6 +317,38 @@ export function Mailboxes({ live, search }: SearchedProps): JSX.Element {
               <Name>{name}</Name>
             </b>{' '}
             <span>{messagesOf(counts)}</span>{' '}
+            <small>
+              <Name>{server}</Name>
+            </small>
+          </li>
+        )}
+      </List>
+    </section>
+  )
+}
+
+/** The texts of `lampfield db`. A cluster without any has no such card. */
+export function Values({ live, search }: SearchedProps): JSX.Element | null {
+  const all = live.sortedValues.map((key) => {
+    const { value, by } = live.states['shared_db']!.get(key)!
+    return { key, text: value as string, server: live.nameOf(by) }
+  })
+  if (all.length === 0) return null
+  const found = all.filter(({ key, text, server }) => search({ names: [key, text], server }))
+  return (
+    <section class="card" id="values">
+      <h2>
+        Values <small>{countOf(found, all)}</small>
+      </h2>
+      <List label="Values" items={found} nothing="No value matches.">
+        {({ key, text, server }) => (
+          <li key={key}>
+            <b>
+              <Name>{key}</Name>
+            </b>{' '}
+            <span>
+              <Name>{text}</Name>
+            </span>{' '}
             <small>
               <Name>{server}</Name>
             </small>

@@ -1,0 +1,220 @@
+/** Two servers that stand in for each other, with real Asterisks. */
+import { beforeAll, describe, expect, test } from 'vitest'
+import { has } from '../machine.ts'
+import { example } from '../manual/pages.ts'
+import { pass, until } from '../wait.ts'
+import { freepbx } from './freepbx.ts'
+import { fileLifetime } from './lifetime.ts'
+import { hangUpAll, Phone } from './phone.ts'
+import { plain } from './plain.ts'
+import { startPbxServers, type Kind, type PbxServer } from './server.ts'
+
+const canRun = has('root', 'ip', 'mmdebstrap')
+
+const inStep = (server: PbxServer): Promise<void> =>
+  until(async () => (await server.run('lampfield asterisk status || true')).includes('link: in step'))
+
+describe.runIf(canRun)('a standby pair with one entity ID and a floating address', () => {
+  const life = fileLifetime()
+  const floating = '10.77.0.100'
+  const twin: Kind = { ...plain, files: { ...plain.files, 'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = ${floating}\n` } }
+  let [a, b, other] = [] as unknown as [PbxServer, PbxServer, PbxServer]
+
+  const shows = (state: string, limitMs?: number): Promise<void> =>
+    until(async () => (await other.device('Custom:phone')) === state, limitMs)
+  const takeOver = async (server: PbxServer): Promise<void> => {
+    await server.run(`ip address add ${floating}/24 dev eth0`)
+    await server.startAsterisk()
+  }
+  const crash = async (server: PbxServer): Promise<void> => {
+    await server.killAsterisk()
+    await server.run(`ip address del ${floating}/24 dev eth0`)
+  }
+
+  beforeAll(async () => {
+    ;[a, b, other] = (await startPbxServers(life, [twin, twin, plain], undefined, false)) as [PbxServer, PbxServer, PbxServer]
+    await other.startAsterisk()
+    await other.run('lampfield asterisk setup --yes')
+    for (const server of [a, b]) {
+      await server.run("sed -i 's/^.options..*/&\\nentityid = 02:00:00:00:00:aa/' /etc/asterisk/asterisk.conf")
+      await takeOver(server)
+      await server.run('lampfield asterisk setup --yes')
+      await crash(server)
+    }
+  })
+
+  test('the node whose Asterisk runs counts, also if the other one started later, and this is no alarm', async () => {
+    await takeOver(a)
+    await a.console('devstate change Custom:phone INUSE')
+    await shows('INUSE')
+    const from = other.manager.events.length
+    await b.run('systemctl restart lampfield')
+    for (const server of [other, a, b])
+      await until(async () => (await server.run('lampfield check --others 2 || true')).includes('all agree'))
+    await pass(4000)
+    expect(other.manager.events.slice(from).filter((event) => event['Device'] === 'Custom:phone')).toEqual([])
+    expect(await b.run('lampfield asterisk status')).toContain('standby: true')
+    expect(await other.run('lampfield check')).not.toContain('alarm')
+  })
+
+  test('the lamps of a crashed Asterisk go out although the standby has its address, and its node does not count', async () => {
+    await a.console('devstate change Custom:phone INUSE')
+    await shows('INUSE')
+    await crash(a)
+    // Another program has the port there, and the node there learns nothing of it.
+    await b.run(`ip address add ${floating}/24 dev eth0`)
+    const listener = b.spawn([
+      'node',
+      '-e',
+      `require('dgram').createSocket('udp4').bind(5060, '${floating}'); process.stdin.on('end', process.exit).resume()`,
+    ])
+    // An Asterisk that hangs keeps its lamps for 30 s.
+    await shows('UNKNOWN', 20_000).finally(() => listener.stdin!.end())
+    await until(() => listener.exitCode !== null)
+    await b.startAsterisk()
+    await b.console('devstate change Custom:phone RINGING')
+    await shows('RINGING')
+    await crash(b)
+    await takeOver(a)
+    await a.console('devstate change Custom:phone BUSY')
+    await shows('BUSY')
+  })
+})
+
+describe.runIf(canRun)('two servers with FreePBX and the same users', () => {
+  const life = fileLifetime()
+  /** The feature codes of FreePBX, and a number that follows them as its extensions do. */
+  const features = `[from-internal-custom]
+exten => *78,1,Set(DB(DND/\${CALLERID(num)})=YES)
+ same => n,Set(DEVICE_STATE(Custom:DND\${CALLERID(num)})=BUSY)
+exten => *79,1,Set(old=\${DB_DELETE(DND/\${CALLERID(num)})})
+ same => n,Set(DEVICE_STATE(Custom:DND\${CALLERID(num)})=UNAVAILABLE)
+exten => _*72.,1,Set(DB(CF/\${CALLERID(num)})=\${EXTEN:3})
+ same => n,Set(DEVICE_STATE(Custom:CF\${CALLERID(num)})=BUSY)
+exten => *73,1,Set(old=\${DB_DELETE(CF/\${CALLERID(num)})})
+ same => n,Set(DEVICE_STATE(Custom:CF\${CALLERID(num)})=NOT_INUSE)
+exten => 104,1,ExecIf(\${DB_EXISTS(DND/104)}?Busy())
+ same => n,Dial(PJSIP/\${IF(\${DB_EXISTS(CF/104)}?\${DB(CF/104)}:104)},20)
+`
+  const numbers = [100, 101, 102, 104]
+  const kind = freepbx({ extensions: numbers, phones: numbers })
+  let [a, b] = [] as unknown as [PbxServer, PbxServer]
+  let before = ''
+  const phones = new Map<PbxServer, Phone[]>()
+  const phone = (server: PbxServer, number: number): Phone => phones.get(server)![numbers.indexOf(number)]!
+  const filesOf = (server: PbxServer): Promise<string> => server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
+
+  /** What a call to 104 does on a server: the number that rings, or the status for the caller. */
+  async function call(server: PbxServer): Promise<number> {
+    let status: number | undefined
+    const ringing = (): number | undefined => numbers.find((number) => phone(server, number).isRinging)
+    const dialled = phone(server, 100)
+      .dial('104')
+      .then((final) => (status = final))
+    await until(() => (ringing() ?? status) !== undefined)
+    const result = ringing() ?? status!
+    await hangUpAll([server], phones.get(server)!)
+    await dialled
+    return result
+  }
+  const leadsTo = async (result: number, servers = [a, b]): Promise<void> => {
+    for (const server of servers) await expect.poll(() => call(server), { interval: 200 }).toBe(result)
+  }
+  const lamps = async (device: string, state: string): Promise<void> => {
+    for (const server of [a, b]) await expect.poll(() => server.device(device)).toBe(state)
+  }
+  const switchOff = async (server: PbxServer): Promise<void> => {
+    await server.run('kill -9 $(cat /run/lampfield.pid)')
+    await server.killAsterisk()
+  }
+  const boot = async (server: PbxServer): Promise<void> => {
+    await server.run('systemctl start lampfield')
+    await server.startAsterisk()
+    await inStep(server)
+  }
+
+  beforeAll(async () => {
+    const withFeatures = { ...kind, files: { ...kind.files, 'extensions_custom.conf': features } }
+    ;[a, b] = (await startPbxServers(life, [withFeatures, withFeatures])) as [PbxServer, PbxServer]
+    for (const server of [a, b]) {
+      await server.write('/etc/lampfield/lampfield.conf', example('pairs.md', 'follow = '))
+      phones.set(server, await Promise.all(numbers.map((number) => Phone.plug(server, number))))
+    }
+  })
+
+  test('forwardings need a cluster key, and get a password that other users cannot read', async () => {
+    await expect(a.run('lampfield asterisk setup --yes')).rejects.toMatchObject({ stderr: expect.stringContaining('needs a cluster key') })
+    await a.run('lampfield keygen /etc/lampfield/cluster.key')
+    await b.write('/etc/lampfield/cluster.key', await a.run('cat /etc/lampfield/cluster.key'))
+    for (const server of [a, b])
+      await server.run("cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf")
+    before = await filesOf(a)
+    await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+    expect(await a.run('stat -c %a /etc/lampfield/asterisk.password')).toBe('600')
+    expect(await a.run('lampfield settings')).not.toContain(await a.run('cat /etc/lampfield/asterisk.password'))
+    expect(await a.run('lampfield asterisk status')).not.toContain('problem')
+  })
+
+  test('do not disturb that is set on one server is cleared on the other', async () => {
+    await leadsTo(104)
+    await phone(a, 104).dial('*78')
+    await leadsTo(486)
+    await lamps('Custom:DND104', 'BUSY')
+    await phone(b, 104).dial('*79')
+    await leadsTo(104)
+    await lamps('Custom:DND104', 'UNAVAILABLE')
+  })
+
+  test('a forwarding is set on one server and cleared on the other, with a reboot of either in between', async () => {
+    await phone(a, 104).dial('*72101')
+    await leadsTo(101)
+    await switchOff(b)
+    await phone(a, 104).dial('*72102')
+    await boot(b)
+    await leadsTo(102)
+    await lamps('Custom:CF104', 'BUSY')
+    await switchOff(a)
+    await phone(b, 104).dial('*73')
+    await leadsTo(104, [b])
+    await boot(a)
+    await leadsTo(104)
+    await lamps('Custom:CF104', 'NOT_INUSE')
+    expect(await a.run('lampfield explain CF/104')).toContain('pbx2 set it last')
+  })
+
+  test('neither a command nor a message without the password sets a forwarding', async () => {
+    await expect(a.run('lampfield db put CF 104 101')).rejects.toMatchObject({ stderr: expect.stringContaining('set them in Asterisk') })
+    const head = [
+      'MESSAGE sip:forwarding@127.0.0.1 SIP/2.0',
+      'Via: SIP/2.0/UDP 127.0.0.70;rport;branch=z9hG4bK1',
+      'From: <sip:lampfield@127.0.0.70>;tag=1',
+    ]
+    const rest = [
+      'To: <sip:forwarding@127.0.0.1>',
+      'Call-ID: 1',
+      'CSeq: 1 MESSAGE',
+      'Content-Type: text/plain',
+      'Content-Length: 10',
+      '',
+      '1/104//101',
+    ]
+    await a.write(
+      '/tmp/message.cjs',
+      `const socket = require('dgram').createSocket('udp4').on('message', (data) => (console.log(String(data)), socket.close()))
+      socket.bind(0, '127.0.0.70', () => socket.send(${JSON.stringify([...head, ...rest].join('\r\n'))}, 5060, '127.0.0.1'))`,
+    )
+    expect(await a.run('node /tmp/message.cjs')).toMatch(/^SIP\/2.0 401/)
+    await leadsTo(104)
+  })
+
+  test('a text with the signs of the dialplan is not given to Asterisk', async () => {
+    await a.run("lampfield db put DND 101 'x\")}${SHELL(touch /tmp/ran)}'; lampfield db put DND 102 YES")
+    await until(async () => (await b.console('database show DND')).includes('/DND/102'))
+    expect(await b.console('database show DND')).not.toContain('/DND/101')
+  })
+
+  test('--undo leaves the files as they were', async () => {
+    await a.run('lampfield asterisk setup --undo --yes')
+    expect(await filesOf(a)).toBe(before)
+  })
+})

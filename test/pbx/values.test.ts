@@ -1,0 +1,84 @@
+/** The examples of the manual's page on values, with real Asterisks. */
+import { beforeAll, describe, expect, test } from 'vitest'
+import { has } from '../machine.ts'
+import { example } from '../manual/pages.ts'
+import { until } from '../wait.ts'
+import { fileLifetime } from './lifetime.ts'
+import { contactOf, hangUpAll, Phone } from './phone.ts'
+import { plain } from './plain.ts'
+import { startPbxServers, type Kind, type PbxServer } from './server.ts'
+
+const endpoint = (name: string | number, context: string, contact: string): string =>
+  `[${name}]\ntype = endpoint\ncontext = ${context}\nallow = ulaw\naors = ${name}\n[${name}]\ntype = aor\ncontact = ${contact}\n`
+
+/** Server 1 has the desk 5001, and server 2 has 5002. */
+const office = (own: number, other: number): Kind => ({
+  ...plain,
+  files: {
+    'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
+    'pjsip.conf':
+      '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n' +
+      endpoint(5000 + own, 'phones', contactOf(5000 + own)) +
+      endpoint(`pbx${other}`, 'desks', `sip:10.77.0.${other}`) +
+      `[pbx${other}]\ntype = identify\nendpoint = pbx${other}\nmatch = 10.77.0.${other}\n[global]\ntype = global\nendpoint_identifier_order = ip,username\n`,
+    'extensions.conf': example('values.md', '[desks]').replace('SERVER = pbx1', `SERVER = pbx${own}`),
+  },
+})
+
+describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
+  const life = fileLifetime()
+  let [a, b] = [] as unknown as [PbxServer, PbxServer]
+
+  beforeAll(async () => {
+    ;[a, b] = (await startPbxServers(life, [office(1, 2), office(2, 1)])) as [PbxServer, PbxServer]
+    for (const server of [a, b]) await server.write('/etc/lampfield/lampfield.conf', example('values.md', 'http = '))
+    await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+  })
+
+  test('hot desking: calls ring where the user has logged in, also after a restart of all nodes', async () => {
+    const [first, second] = [await Phone.plug(a, 5001), await Phone.plug(b, 5002)]
+    const knows = (server: PbxServer, desk: string): Promise<void> =>
+      until(async () => (await server.run('lampfield db get desk 104 || true')) === desk)
+    const rings = async (caller: Phone, desk: Phone): Promise<void> => {
+      const dialled = caller.dial('104')
+      await until(() => desk.isRinging)
+      await hangUpAll([a, b], [first, second])
+      await dialled
+    }
+    expect(await first.dial('*11104')).toBe(200)
+    await knows(b, '5001@pbx1')
+    await rings(second, first)
+    await rings(first, first)
+    expect(await second.dial('*11104')).toBe(200)
+    await knows(a, '5002@pbx2')
+    for (const server of [a, b]) await server.run('systemctl stop lampfield')
+    expect(await first.dial('*11104')).toBe(503)
+    await a.run('systemctl start lampfield')
+    await knows(a, '5002@pbx2')
+    await until(async () => (await a.manager.get('CURL(http://127.0.0.1:8090/db/desk/104)')) === '5002@pbx2')
+    await rings(first, second)
+    await b.run('systemctl start lampfield')
+    expect(await first.dial('*12104')).toBe(200)
+    await until(async () => (await b.run('lampfield check --others 1 || true')).includes('all agree'))
+    await knows(b, '')
+    expect(await second.dial('104')).toBe(480)
+  })
+
+  test('the commands of the page', async () => {
+    const output = await a.run(`set -e\n${example('values.md', 'db put desk')}`)
+    expect(output).toMatch(/^5001\n.*\ndesk\/104 +5001\ndesk\/104 is 5001\. pbx1 set it last/)
+    await expect(a.run('lampfield db get desk 104')).rejects.toMatchObject({ code: 1 })
+  })
+
+  test('the lamp of a script that has died goes out, also if its node is killed meanwhile', async () => {
+    const show = (state: string): Promise<void> =>
+      until(async () => (await a.device('Custom:backup')) === state && (await b.device('Custom:backup')) === state)
+    await a.run(`set -e\n${example('values.md', '--for 30s')}`)
+    await show('INUSE')
+    await a.run('lampfield set Custom:backup INUSE --for 3s')
+    await a.run('kill -9 $(cat /run/lampfield.pid); sleep 3; systemctl start lampfield')
+    await until(async () => (await a.run('lampfield asterisk status || true')).includes('in step'))
+    await show('UNKNOWN')
+    expect(await a.run('lampfield db get visitor 4711')).toBe('lobby')
+  })
+})
