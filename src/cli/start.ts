@@ -23,6 +23,9 @@ import { valueText, type Terminal } from './terminal.ts'
 /** After a planned restart, the node meets the others within this time. */
 const meetMaxMs = 1000
 
+/** A node that stops for good waits at most so long until others have its lasting values. Docker kills it after 10 s. */
+const handOverMs = 3000
+
 /** What takes effect when the configuration is read again. All other settings need a restart. */
 const liveSettings = /^(peer|http|http_token_file|page_url|log_level|hints\..*|hooks\..*)$/
 
@@ -161,7 +164,7 @@ class Service {
     this.#hooks.use(undefined)
     await this.#control?.stop()
     await this.#bridge?.stop({ returns: isRestart })
-    await this.#node.stop({ returnMs })
+    await this.#node.stop({ returnMs, handOverMs: isRestart ? 0 : handOverMs })
   }
 
   /** Applies what can change while the node runs. Nothing changes if there are faults. */
