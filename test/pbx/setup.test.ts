@@ -161,6 +161,12 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
     await refuses(/pjsip.conf:9 includes branch.conf, which does not exist/)
     await write({ 'pjsip.conf': udp + phones.replace('[101]', ';[101]') })
     await refuses(/Asterisk runs with the endpoint 101, which/)
+    await write({ 'pjsip.conf': `${udp}${phones}direct_madia=no\n` })
+    const files = await filesNow()
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /has restored all files[^]*gone after a restart[^]*direct_madia[^]*exit 1$/,
+    )
+    expect(await filesNow()).toBe(files)
   })
 
   test('names the lines that need a restart of Asterisk, and works with them', async () => {

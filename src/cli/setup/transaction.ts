@@ -53,6 +53,10 @@ export class Transaction {
         await this.#systemctl('restart')
         causes = await this.#waitForStates(plan)
       }
+      // Asterisk keeps an endpoint whose section has a wrong line, but only until it ends.
+      const retained = quote(this.#site.running.endpoints.map((name) => `object of type 'endpoint' with id '${name}' from`))
+      if (retained.length > 0)
+        return ['An endpoint would be gone after a restart of Asterisk: correct its section.', ...retained, ...quote(['at line'])]
       if (causes.length === 0) return []
       const quotes = quote([plan.settings.name, host, 'pjsip.conf', ...plan.modules])
       return [...causes, ...quotes, ...this.#site.suspects]
@@ -113,7 +117,8 @@ export class Transaction {
     const site = this.#site
     const files = site.draft.changes.map(({ file }) => file)
     if (site.conf('acl.conf').files.some((file) => files.includes(file))) await reload('acl')
-    if (site.isFreepbx) await asterisk('dialplan reload')
+    const dialplan = site.partOf('extensions.conf')
+    if (existsSync(dialplan) || files.includes(dialplan)) await asterisk('dialplan reload')
     const roots = ['pjsip.conf', 'pjsip_wizard.conf'].map((name) => site.at(name))
     // Asterisk keeps the objects of a file that is gone, but not those of an empty one.
     const gone = roots.filter((file) => files.includes(file) && !existsSync(file))
