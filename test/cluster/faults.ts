@@ -15,6 +15,8 @@ interface Fault {
   /** Occurs once in src/cluster, or for invariant 11 in src/asterisk, in any format. */
   readonly find: string
   readonly replace: string
+  /** Only histories with several sites find it. */
+  readonly needsSites?: boolean
 }
 
 const faults: readonly Fault[] = [
@@ -45,8 +47,8 @@ const faults: readonly Fault[] = [
   {
     name: 'a silent member is never suspected',
     invariant: 5,
-    find: 'if (now < member.deadline) continue',
-    replace: "if (now < member.deadline || member.status === 'alive') continue",
+    find: 'if (now < this.#deadlineOf(member, now)) continue',
+    replace: "if (now < this.#deadlineOf(member, now) || member.status === 'alive') continue",
   },
   {
     name: 'a node that stood still blames the others',
@@ -192,12 +194,33 @@ const faults: readonly Fault[] = [
     find: 'told.includes(value)',
     replace: 'false',
   },
+  {
+    name: 'a far server gets no more time than a near one',
+    invariant: 10,
+    find: 'if (link?.isFar === false || peer === this.self) return 0',
+    replace: 'if (!isConnected) return 0',
+    needsSites: true,
+  },
+  {
+    name: 'a slow line gets no more time than a fast one',
+    invariant: 10,
+    find: '13_000 + (handshakeTrips + 4) * roundTripMs',
+    replace: '0',
+    needsSites: true,
+  },
+  {
+    name: 'a silent far server is never dropped',
+    invariant: 5,
+    find: 'Math.max(heardAt, link?.dataAt ?? 0) + farMs',
+    replace: 'Infinity',
+    needsSites: true,
+  },
 ]
 
 const histories = 100
 
 /** Builds the simulator from sources with this fault, and returns what it reports. */
-async function plant({ invariant, find, replace }: Fault): Promise<string> {
+async function plant({ invariant, find, replace, needsSites = false }: Fault): Promise<string> {
   const room = invariant === 11 ? 'asterisk' : 'cluster'
   // Between two words or signs there can be any space, and a comma before the end of a list.
   const parts = (find.match(/\w+|[^\s\w]/g) ?? []).map((part) => (part === ')' ? ',?\\s*\\)' : part.replace(/\W/, '\\$&')))
@@ -215,7 +238,7 @@ async function plant({ invariant, find, replace }: Fault): Promise<string> {
     { name: 'fault', setup: (bundler) => bundler.onLoad({ filter: new RegExp(`src/${room}/.*\\.ts$`) }, edit) },
   ])
   if (count !== 1) throw new Error(`src/${room} contains this ${count} times, in place of once: ${find}`)
-  const run = promisify(execFile)(process.execPath, [program, `${histories}`, '--first'])
+  const run = promisify(execFile)(process.execPath, [program, `${histories}`, '--first', ...(needsSites ? ['--sites'] : [])])
   return run.then(
     ({ stdout }) => stdout,
     ({ stdout }: { stdout: string }) => stdout,

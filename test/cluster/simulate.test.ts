@@ -1,5 +1,6 @@
 import { test } from 'vitest'
 import { simulate } from './simulate.ts'
+import { simulateSites } from './sites.ts'
 
 const first = (count: number, size: number): [seed: number, size: number][] =>
   Array.from({ length: count }, (_, index) => [index + 1, size])
@@ -19,3 +20,9 @@ test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), restartThenSnapsho
     })
   },
 )
+
+test.each([1, 2, 3, 4, 5, 6])('invariants 1, 5, 9 and 10 hold in the random history %i of several sites', async (seed) => {
+  await simulateSites(seed).catch((cause: Error) => {
+    throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --sites --verbose`, { cause })
+  })
+})

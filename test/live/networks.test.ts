@@ -2,6 +2,7 @@ import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { rename } from 'node:fs/promises'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { setTimeout } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { has, makeDirectory } from '../machine.ts'
@@ -127,4 +128,20 @@ test('containers with one address and one MAC address, on two hosts, are two ser
   await servers[0]!.run(({ node }) => node.set('device_state', 'Custom:door', 'INUSE'))
   await servers[1]!.until(({ node }) => node.get('device_state', 'Custom:door') === 'INUSE')
   expect(await servers[1]!.run(({ node }) => node.check())).toMatchObject({ agreed: true, alarms: [] })
+})
+
+test('of servers that have met only one goes on announcing, and a new one still meets all', async (t) => {
+  const { hosts } = new Lan(t, 5)
+  for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
+  const servers = await Promise.all(hosts.slice(0, 4).map((host) => Server.start(t, { host, mdns: true })))
+  await Promise.all(servers.map((each) => each.until(hasJoined, 4)))
+  await setTimeout(4000)
+  const print = `dgram.createSocket('udp4', (_, { address }) => console.log(address)).bind(5353, function () { this.addMembership('224.0.0.251') })`
+  const listener = spawn('ip', ['netns', 'exec', hosts[4]!, 'timeout', '22', process.execPath, '-e', print])
+  const senders = (await text(listener.stdout)).trim().split('\n')
+  // The others can have announced once more before they heard the first one again.
+  expect(senders.length).toBeGreaterThanOrEqual(3)
+  expect(senders.length).toBeLessThan(12)
+  expect(new Set(senders.slice(-2)).size).toBe(1)
+  await (await Server.start(t, { host: hosts[4]!, mdns: true })).until(hasJoined, 5)
 })

@@ -77,7 +77,7 @@ export class Diagnosis {
     const alone = (text: string): Reason => ({ kind: 'alone', sentence: `This server stands alone. ${text}` })
     if (sentences.size > 0) return [...(isOffline ? [offline] : []), ...sentences].map(alone)
     // Others have ended, or this node is still trying to connect with them.
-    if (!this.isSearching || others.length > 0) return []
+    if (!this.isSearching || others.length > 0 || this.dialler.isConnecting) return []
     return [{ kind: 'unheard', sentence: isOffline ? offline : unheard }]
   }
 }

@@ -1,6 +1,8 @@
 /**
  * What the core relies on from every `Network`. The invariants are checked on the virtual network, so it must behave as the real one does.
  */
+import { once } from 'node:events'
+import { connect as connectTo, createServer, type AddressInfo, type Socket } from 'node:net'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import { createIdentity } from '../../../src/cluster/network/identity.ts'
@@ -14,17 +16,45 @@ import { pass } from '../../wait.ts'
 interface Medium {
   network(name: string): Network
   pass(ms: number): Promise<void>
+  /** The address at which the network `far` reaches another one over the slow line. */
+  overLine(address: string): Promise<string>
 }
+
+const line = { roundTripMs: 100, kbitPerSecond: 1000 }
 
 function virtualMedium(): Medium {
   const clock = new VirtualClock()
   const lan = new VirtualLan(clock, seededRandom(1))
-  return { network: (name) => new VirtualNetwork(lan, name), pass: (ms) => clock.advance(ms) }
+  lan.line(['far'], line)
+  return { network: (name) => new VirtualNetwork(lan, name), pass: (ms) => clock.advance(ms), overLine: async (address) => address }
 }
 
 function loopback(): Medium {
   const options = { cluster: 'acceptance', listen: ['/ip4/127.0.0.1/tcp/0'], mdns: false, clusterKeys: [], log: silentLog }
-  return { network: () => new Libp2pNetwork(options), pass }
+  return { network: () => new Libp2pNetwork(options), pass, overLine }
+}
+
+/** A TCP proxy with the delay and the rate of the line. It takes one connection. */
+async function overLine(address: string): Promise<string> {
+  const carry = async (from: Socket, to: Socket): Promise<void> => {
+    let [busyUntil, written] = [0, Promise.resolve()]
+    for await (const data of from as AsyncIterable<Buffer>) {
+      for (let start = 0; start < data.length; start += 1400) {
+        const packet = data.subarray(start, start + 1400)
+        busyUntil = Math.max(busyUntil, performance.now()) + (8 * packet.length) / line.kbitPerSecond
+        const at = busyUntil + line.roundTripMs / 2
+        written = written.then(() => pass(at - performance.now())).then(() => void to.write(packet))
+      }
+    }
+  }
+  const proxy = createServer({ noDelay: true }, (from) => {
+    proxy.close()
+    const to = connectTo({ port: Number(address.split('/')[4]), host: '127.0.0.1', noDelay: true })
+    const end = (): void => [from, to].forEach((each) => each.destroy())
+    Promise.race([carry(from, to), carry(to, from)]).then(end, end)
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  return `/ip4/127.0.0.1/tcp/${(proxy.address() as AddressInfo).port}`
 }
 
 /** A network with handlers that note each call. */
@@ -35,6 +65,9 @@ class Station {
   readonly connects: string[] = []
   readonly disconnects: { readonly peer: string; readonly host: string }[] = []
   readonly greetings: { readonly peer: string; readonly isAnswer: boolean }[] = []
+  readonly handshakesMs: number[] = []
+  readonly roundTripsMs: number[] = []
+  dataCount = 0
 
   constructor(readonly network: Network) {}
 
@@ -50,10 +83,17 @@ class Station {
         yield data
         for (let part = 0; part < 50; part += 1) yield Buffer.from(String(part))
       },
-      onConnect: (peer) => this.connects.push(peer),
+      onConnect: (peer, handshakeMs) => {
+        this.connects.push(peer)
+        this.handshakesMs.push(handshakeMs!)
+      },
+      onData: () => (this.dataCount += 1),
       onDisconnect: (peer, host) => this.disconnects.push({ peer, host }),
       onDiscover: () => {},
-      onGreeting: (peer, isAnswer) => this.greetings.push({ peer, isAnswer }),
+      onGreeting: (peer, isAnswer, roundTripMs) => {
+        this.greetings.push({ peer, isAnswer })
+        if (isAnswer) this.roundTripsMs.push(roundTripMs!)
+      },
     })
   }
 
@@ -193,6 +233,29 @@ describe.each([
     a.network.greet!(b.peer)
     await happens(() => a.greetings.length > 0)
     expect([a.greetings, b.greetings]).toEqual([[{ peer: b.peer, isAnswer: true }], [{ peer: a.peer, isAnswer: false }]])
+  })
+
+  it('over a slow line, takes round trips for a handshake, and reports bytes before their message is whole', async () => {
+    const far = new Station(medium.network('far'))
+    stations.push(far)
+    await far.start()
+    expect(await settled(far.network.dial([await medium.overLine(a.network.addresses()[0]!)]))).toBe(a.peer)
+    await happens(() => far.connects.length > 0 && a.connects.length > 0)
+    for (const { handshakesMs } of [a, far]) expect(handshakesMs[0]).toBeGreaterThan(4 * line.roundTripMs)
+    far.network.greet!(a.peer)
+    await happens(() => far.roundTripsMs.length > 0)
+    expect(far.roundTripsMs[0]).toBeGreaterThan(0.9 * line.roundTripMs)
+
+    await deliver(a, 'first', [far])
+    await medium.pass(2 * line.roundTripMs)
+    const countBefore = far.dataCount
+    a.publish('long'.repeat(50_000))
+    await happens(() => far.dataCount > countBefore + 1)
+    expect(far.heard('long')).toBe(false)
+    // The ack waits behind the message.
+    far.network.greet!(a.peer)
+    await happens(() => far.heard('long') && far.roundTripsMs.length > 1)
+    expect(far.roundTripsMs[1]).toBeGreaterThan(2 * line.roundTripMs)
   })
 
   it('knows that a host refuses connections when its process has ended', async () => {

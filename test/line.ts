@@ -1,0 +1,113 @@
+/** Lines between sites, for tests and for the bench: IP packets pass through this process, and the kernel's TCP runs over them. */
+import { execFileSync, spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import type { Readable, Writable } from 'node:stream'
+import { ip, type Lifetime } from './lan.ts'
+
+export interface LineOptions {
+  readonly roundTripMs?: number
+  /** In each direction. */
+  readonly kbitPerSecond?: number
+  /** A packet that would wait longer is dropped. */
+  readonly bufferMs?: number
+  /** Larger packets are dropped without a word. */
+  readonly mtu?: number
+  /** The router hides the branch behind its own address. It needs `nft`. */
+  readonly nat?: boolean
+}
+
+/** Copies packets between the TUN device `$ARGV[0]` and its standard streams. Node.js has no ioctl, and every Debian has Perl. */
+const tun = `
+open(my $tun, '+<', '/dev/net/tun') or die $!;
+ioctl($tun, 0x400454ca, my $request = pack('Z16sx22', $ARGV[0], 0x1001)) or die $!;
+syswrite(STDERR, 'open');
+vec(my $both = '', 0, 1) = 1;
+vec($both, fileno($tun), 1) = 1;
+my $input = '';
+while (select(my $ready = $both, undef, undef, undef)) {
+  if (vec($ready, fileno($tun), 1) and sysread($tun, my $packet, 65536)) { syswrite(STDOUT, $packet) if ord($packet) >> 4 == 4 }
+  next unless vec($ready, 0, 1);
+  sysread(STDIN, $input, 65536, length $input) or exit;
+  while (length $input >= 4 and length $input >= (my $length = unpack('x2n', $input))) { syswrite($tun, substr($input, 0, $length, '')) }
+}`
+
+const inHost = (host: string, ...command: string[]): void => void execFileSync('ip', ['netns', 'exec', host, ...command])
+
+/** Makes the last host of a `Lan` the router of the others. */
+export function addRouter(hosts: readonly string[]): string {
+  const router = hosts.at(-1)!
+  inHost(router, 'sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
+  for (const host of hosts.slice(0, -1)) ip(`-n ${host} route add default via 10.77.0.${hosts.length}`)
+  return router
+}
+
+let lineCount = 0
+
+/** A branch with one host, behind a line to the router of the head office. */
+export class Line {
+  readonly host: string = `lampfield-${randomUUID()}`
+  readonly #number = (lineCount += 1)
+  readonly address: string = `10.78.${this.#number}.2`
+  /** No packet passes. */
+  isOut = false
+  /** What the line has carried, with the headers of IP and TCP. */
+  readonly bytes = { up: 0, down: 0 }
+
+  private constructor(readonly options: LineOptions) {}
+
+  static async open(life: Lifetime, router: string, options: LineOptions = {}): Promise<Line> {
+    const line = new Line(options)
+    const [{ host, address }, device] = [line, `line${line.#number}`]
+    ip(`netns add ${host}`)
+    life.onTestFinished(() => ip(`netns delete ${host}`))
+    const ends = [host, router].map((each) => spawn('ip', ['netns', 'exec', each, 'perl', '-e', tun, device]))
+    life.onTestFinished(() => ends.forEach((end) => end.kill('SIGKILL')))
+    await Promise.all(ends.map(({ stderr }) => once(stderr, 'data')))
+    ip(`-n ${host} link set lo up`)
+    ip(`-n ${host} address add ${address}/32 dev ${device}`)
+    for (const each of [host, router]) ip(`-n ${each} link set ${device} up`)
+    // The default of Linux, which fills every buffer. Some machines have another one.
+    ip(`-n ${host} route add default dev ${device} congctl cubic`)
+    ip(`-n ${router} route add ${address} dev ${device}`)
+    const hidden = `chain out { type nat hook postrouting priority 100; iifname ${device} masquerade; };`
+    const closed = `chain in { type filter hook forward priority 0; oifname ${device} ct state new drop; };`
+    if (options.nat === true) inHost(router, 'nft', `table ip ${device} { ${hidden} ${closed} }`)
+    line.#carry('up', ends[0]!.stdout, ends[1]!.stdin)
+    line.#carry('down', ends[1]!.stdout, ends[0]!.stdin)
+    return line
+  }
+
+  /** Fills the upload with a TCP connection to a host of the head office, as a backup does. Returns what ends it. */
+  async fill(life: Lifetime, host: string, address: string): Promise<() => void> {
+    const run = (where: string, code: string) => spawn('ip', ['netns', 'exec', where, process.execPath, '-e', code])
+    const port = 9000 + this.#number
+    const sink = run(host, `net.createServer((socket) => socket.resume()).listen(${port}, () => console.log('listening'))`)
+    await once(sink.stdout, 'data')
+    const source = run(this.host, `fs.createReadStream('/dev/zero').pipe(net.connect(${port}, '${address}'))`)
+    const end = (): void => [source, sink].forEach((each) => each.kill('SIGKILL'))
+    life.onTestFinished(end)
+    return end
+  }
+
+  #carry(way: 'up' | 'down', from: Readable, to: Writable): void {
+    const { roundTripMs = 40, kbitPerSecond = 100_000, bufferMs = 300, mtu = 1500 } = this.options
+    const queue: { readonly packet: Buffer; readonly at: number }[] = []
+    let [rest, busyUntil] = [Buffer.alloc(0), 0]
+    const deliver = (): void => {
+      while (queue.length > 0 && queue[0]!.at <= performance.now()) to.write(queue.shift()!.packet)
+      if (queue.length > 0) setTimeout(deliver, queue[0]!.at - performance.now()).unref()
+    }
+    to.on('error', () => {})
+    from.on('data', (data: Buffer) => {
+      for (rest = Buffer.concat([rest, data]); rest.length >= 4 && rest.length >= rest.readUInt16BE(2); ) {
+        const [packet, now] = [rest.subarray(0, rest.readUInt16BE(2)), performance.now()]
+        rest = rest.subarray(packet.length)
+        if (this.isOut || packet.length > mtu || busyUntil > now + bufferMs) continue
+        this.bytes[way] += packet.length
+        busyUntil = Math.max(busyUntil, now) + (8 * packet.length) / kbitPerSecond
+        if (queue.push({ packet, at: busyUntil + roundTripMs / 2 }) === 1) deliver()
+      }
+    })
+  }
+}
