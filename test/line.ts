@@ -100,7 +100,7 @@ export class Line {
     }
     to.on('error', () => {})
     from.on('data', (data: Buffer) => {
-      for (rest = Buffer.concat([rest, data]); rest.length >= 4 && rest.length >= rest.readUInt16BE(2); ) {
+      for (rest = Buffer.concat([rest, data]); rest.length >= 4 && rest.length >= rest.readUInt16BE(2);) {
         const [packet, now] = [rest.subarray(0, rest.readUInt16BE(2)), performance.now()]
         rest = rest.subarray(packet.length)
         if (this.isOut || packet.length > mtu || busyUntil > now + bufferMs) continue

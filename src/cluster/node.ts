@@ -600,7 +600,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     })
     const { detector } = memberlist
     const dialler = new Dialler(memberlist, detector, network, clock)
-    const diagnosis = new Diagnosis(memberlist, dialler, network, clock, mdns !== false)
+    const diagnosis = new Diagnosis(memberlist, dialler, network, clock, mdns !== false, Object.values(store.far))
     const replica: Replica = new Replica(own, memberlist, clock, {
       entriesMax,
       channels: [...channels.values()].map(({ channel }) => channel),

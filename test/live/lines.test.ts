@@ -145,7 +145,15 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     const file = join(directory, 'resolv.conf')
     writeFileSync(file, 'nameserver 10.77.0.2\nnameserver 10.77.0.1\n')
     // The process has mounts of its own.
-    execFileSync('nsenter', ['--mount', '--target', String(await branch.run(() => process.pid)), 'mount', '--bind', file, '/etc/resolv.conf'])
+    execFileSync('nsenter', [
+      '--mount',
+      '--target',
+      String(await branch.run(() => process.pid)),
+      'mount',
+      '--bind',
+      file,
+      '/etc/resolv.conf',
+    ])
     await branch.run(({ node }) => node.usePeers(['office.example']))
     await branch.until(hasJoined, 2)
   })

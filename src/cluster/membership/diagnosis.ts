@@ -32,8 +32,10 @@ export class Diagnosis {
     readonly clock: Clock,
     /** Whether this node looks for others on the local network. */
     readonly isSearching: boolean,
+    /** For how long the far servers of the last run could be silent. A full line loses the first attempts to reach them. */
+    farMs: readonly number[],
   ) {
-    this.#metAt = clock.now()
+    this.#metAt = clock.now() + Math.max(0, ...farMs)
   }
 
   note(obstacle: Obstacle): void {
@@ -98,7 +100,7 @@ const stalled = (member: Member): string =>
   'lower the MTU on both servers to that of the tunnel, or let the router clamp the MSS of TCP.'
 
 const unanswered = (address: string): string =>
-  `No server answers at the peer address ${hostAndPort(address)}: see whether it is right, and whether a firewall is between.`
+  `No server answers at the peer address ${hostAndPort(address)}: see whether the address is right, its node runs, the line is up and the port is open.`
 
 function sentenceOf(obstacle: Obstacle): string {
   const { kind, host } = obstacle

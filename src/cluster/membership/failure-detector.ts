@@ -28,6 +28,8 @@ const times = {
   farMs: limits.silenceMs,
   /** A near member is dropped within this time, and no far one sooner. */
   dropped: 3,
+  /** A far member that restarts gets so many times `farMs` more than it has asked for: it must find out anew how slow its line is. */
+  returning: 2,
   /** When a line is back, the members behind it are heard within this time, and some round trips. */
   relayed: 2,
   /** A tick that comes this late shows that this process stood still and could not receive heartbeats. */
@@ -178,7 +180,7 @@ export class FailureDetector {
 
   /** A node knows how long it takes to start, but not how long it takes to connect with this one. */
   #awaitReturn(member: Health, returnMs: number): void {
-    this.#become(member, 'suspect', returnMs + this.farMs(member))
+    this.#become(member, 'suspect', returnMs + times.returning * this.farMs(member))
     if (member.isConnected) this.#holdRelayed(this.clock.now() + returnMs + this.delegate.relayedMs(member.peer))
   }
 

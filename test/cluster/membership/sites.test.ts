@@ -14,21 +14,24 @@ async function startSites(officeCount: number, options: LineOptions) {
 
 const shows = ({ node }: VirtualServer, { name }: VirtualServer): boolean => node.get('device_state', name) !== undefined
 
-test.for([3, 36])('invariant 5: of %i servers with a far one, a silent near one is dropped within 3 s, and the far one after 15', async (count) => {
-  const { cluster, offices, branch } = await startSites(count, { nat: true })
-  await cluster.pass(40_000)
-  for (const { node } of offices) {
-    const far = node.members().filter(({ distance }) => distance === 'far')
-    expect(far).toMatchObject([{ name: branch.name, silenceMaxMs: 15_000 }])
-  }
-  const silent = offices.pop()!
-  silent.kill({ power: true })
-  expect(await cluster.until(() => !offices.some((each) => shows(each, silent)), 3000, 10)).toBeDefined()
-  await cluster.pass(20_000)
-  branch.kill({ power: true })
-  expect(await cluster.until(() => !offices.every((each) => shows(each, branch)), 10_000, 10)).toBeUndefined()
-  expect(await cluster.until(() => !offices.some((each) => shows(each, branch)), 5500, 10)).toBeDefined()
-})
+test.for([3, 36])(
+  'invariant 5: of %i servers with a far one, a silent near one is dropped within 3 s, and the far one after 15',
+  async (count) => {
+    const { cluster, offices, branch } = await startSites(count, { nat: true })
+    await cluster.pass(40_000)
+    for (const { node } of offices) {
+      const far = node.members().filter(({ distance }) => distance === 'far')
+      expect(far).toMatchObject([{ name: branch.name, silenceMaxMs: 15_000 }])
+    }
+    const silent = offices.pop()!
+    silent.kill({ power: true })
+    expect(await cluster.until(() => !offices.some((each) => shows(each, silent)), 3000, 10)).toBeDefined()
+    await cluster.pass(20_000)
+    branch.kill({ power: true })
+    expect(await cluster.until(() => !offices.every((each) => shows(each, branch)), 10_000, 10)).toBeUndefined()
+    expect(await cluster.until(() => !offices.some((each) => shows(each, branch)), 5500, 10)).toBeDefined()
+  },
+)
 
 test('the end of a far process is noticed at once where its port can be reached', async () => {
   const { cluster, offices, branch } = await startSites(1, {})
@@ -38,7 +41,10 @@ test('the end of a far process is noticed at once where its port can be reached'
 })
 
 test('a server is near behind a router, and far behind a line', async () => {
-  for (const [roundTripMs, distance] of [[2, 'near'], [8, 'far']] as const) {
+  for (const [roundTripMs, distance] of [
+    [2, 'near'],
+    [8, 'far'],
+  ] as const) {
     const { cluster, branch } = await startSites(1, { roundTripMs, kbitPerSecond: 1000 })
     await cluster.pass(10_000)
     expect(branch.node.members()[1]).toMatchObject({ distance })
