@@ -85,7 +85,7 @@ export class Bridge {
   readonly #clock: Clock
   readonly #files: Files
   readonly #socket: SipSocket
-  readonly #journals: Readonly<Record<'told' | 'steered' | 'counted' | 'switched', Journal>>
+  readonly #journals: Readonly<Record<'told' | 'steered' | 'counted' | 'switched' | 'entities', Journal>>
   readonly #links: Readonly<Record<EventPackage, Link>>
   readonly #devices: Devices
   readonly #mailboxes: Mailboxes
@@ -93,6 +93,8 @@ export class Bridge {
   readonly #problems = new Map<Problem, string>()
   /** The entity ID of Asterisk, known from its first report. */
   #entity: EntityId | undefined
+  /** The one that the node has without Asterisk. */
+  #ownEntity: EntityId = ''
   /** Entity IDs that the Asterisk of another server can have too. The node does not take them. */
   readonly #sharedEntities = dockerAddresses()
   #heardMs = 0
@@ -119,7 +121,13 @@ export class Bridge {
     const failed = (error: Error | undefined): void =>
       this.#setProblem('journal', error && `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`)
     const journal = (ending: string): Journal => new Journal({ path: this.#path(ending), files, failed })
-    this.#journals = { told: journal(''), steered: journal('.steered'), counted: journal('.counted'), switched: journal('.switched') }
+    this.#journals = {
+      told: journal(''),
+      steered: journal('.steered'),
+      counted: journal('.counted'),
+      switched: journal('.switched'),
+      entities: journal('.entities'),
+    }
     const link = (event: EventPackage): Link =>
       new Link({
         socket,
@@ -150,6 +158,7 @@ export class Bridge {
    */
   async prepare(): Promise<void> {
     this.#options.node.standBy(true)
+    await this.#resumeEntity()
     await Promise.all([this.#devices.load(await this.#takeSaved()), this.#mailboxes.load(), this.#switches.load()])
     await this.#socket.open()
   }
@@ -346,6 +355,18 @@ export class Bridge {
     }
   }
 
+  /**
+   * Continues with the entity ID that the node last took from Asterisk, which on a standby does not run. A copy of this disk on another machine
+   * has another ID of its own, and so finds none.
+   */
+  async #resumeEntity(): Promise<void> {
+    const { node, entityFixed = false } = this.#options
+    await this.#journals.entities.load()
+    this.#ownEntity = node.entity
+    const taken = this.#journals.entities.get(node.entity) ?? ''
+    if (!entityFixed && /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(taken)) await node.useEntity(taken)
+  }
+
   /** Whether Asterisk and this node are the same server. A node without a chosen entity ID takes that of Asterisk. */
   #isEntity(entity: EntityId): boolean {
     const { node, entityFixed = false, log } = this.#options
@@ -355,6 +376,7 @@ export class Bridge {
     if (isOther && !entityFixed) {
       log.info(`asterisk: this node takes the entity ID of its Asterisk, ${entity}`)
       void node.useEntity(entity)
+      this.#journals.entities.set(this.#ownEntity, entity)
     }
     if (!isOther || !entityFixed) {
       this.#setProblem('entity', undefined)
