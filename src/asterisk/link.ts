@@ -201,14 +201,11 @@ export class Link {
   }
 
   #finish(): void {
-    const { event } = this.#options
     for (const [key, { first, value }] of this.#backlog) this.#exchange?.reported(key, { value, first, link: this.#state })
     const keys = new Set(this.#backlog.keys())
     this.#backlog.clear()
     this.#state = 'in step'
     this.#exchange?.caughtUp(keys)
-    // Asterisk keeps the mark of mailboxes. As that of another entity it is never reported again, not even to a node of an earlier release.
-    if (event === 'asterisk-mwi') this.publisher.publish('', markMessage(event, 0, otherEntity))
   }
 
   #refuse(pauseMs: number): void {
@@ -244,6 +241,9 @@ export class Link {
     // A mark that was given up can still come.
     if (!hasReturned) this.#markNumber = randomInt(1, 2 ** 31)
     for (const call of mark.returned) call()
+    const { event } = this.#options
+    // Asterisk keeps the mark of mailboxes. As that of another entity it is never reported again, not even to a node of an earlier release.
+    if (event === 'asterisk-mwi') this.publisher.publish('', markMessage(event, 0, otherEntity))
     this.#markNext()
   }
 }

@@ -59,7 +59,7 @@ export class Mailboxes implements Exchange {
     node.addEventListener('change', ({ detail }) => detail.channel === 'mwi' && this.#tell(detail.key, detail.before !== undefined), {
       signal,
     })
-    node.addEventListener('entry', ({ detail }) => detail.channel === 'mwi' && this.#noteTime(detail.key), { signal })
+    node.addEventListener('entry', ({ detail }) => detail.channel === 'mwi' && this.#noteEntry(detail.key), { signal })
   }
 
   /** The node has had time to find the others, so no server has a message that is not known. */
@@ -85,6 +85,7 @@ export class Mailboxes implements Exchange {
 
   /** Asterisk leaves out the mailboxes that another server reported last, so none is withdrawn. */
   caughtUp(): void {
+    for (const mailbox of this.#mirror.keys()) this.#mirror.update(mailbox, { told: [] })
     this.#tellAll()
   }
 
@@ -122,13 +123,14 @@ export class Mailboxes implements Exchange {
     const { value } = report
     const counts = countsOf(value)
     const known = this.#known(mailbox)
-    const isChange = judge(report, known) === 'change'
+    const verdict = judge(report, known)
+    const isChange = verdict === 'change'
     const { toldMs = Number.NEGATIVE_INFINITY } = this.#shown.get(mailbox) ?? {}
     const mayHaveCrossed =
       report.link === 'in step' ? this.#options.clock.now() - toldMs < crossingMs : isChange && known.time !== undefined
     if (mayHaveCrossed) this.#shown.delete(mailbox)
     else this.#shown.set(mailbox, { value })
-    this.#mirror.update(mailbox, { held: value })
+    if (verdict !== 'echo') this.#mirror.update(mailbox, { held: value })
     // A message that waits on this server alone must be seen, whenever it came. A new server without one switches off no lamp of others.
     const waitsHere = counts.newMessages > 0 && this.#options.settings.mailboxStorage !== 'shared'
     const isNow = isChange && (waitsHere || report.link === 'in step')
@@ -158,7 +160,7 @@ export class Mailboxes implements Exchange {
   #tell(mailbox: string, isChange = false): void {
     const { settings, link, clock } = this.#options
     if (link.state !== 'in step') return
-    this.#noteTime(mailbox)
+    this.#noteEntry(mailbox)
     if (settings.mode !== 'bridge' || settings.mailboxesOut?.test(mailbox) === false) return
     const value = textOf(this.#cluster.get(mailbox)) ?? (isChange ? empty : undefined)
     if (value === undefined || value === this.#shown.get(mailbox)?.value) return
@@ -169,13 +171,19 @@ export class Mailboxes implements Exchange {
     link.publisher.publish(mailbox, { type: 'mailboxstate', uniqueid: mailbox, old: oldMessages, new: newMessages, eid: otherEntity })
   }
 
-  /** Whatever Asterisk counts from now on is newer than the present entry. On shared storage that entry is its own last count too. */
-  #noteTime(mailbox: string): void {
+  /** Whatever Asterisk counts from now on is newer than the present entry. */
+  #noteEntry(mailbox: string): void {
     const { link, settings } = this.#options
+    if (link.state !== 'in step') return
     const { held } = this.#mirror.get(mailbox)
+    // On shared storage that entry is its own last count too.
     const counted = settings.mailboxStorage === 'shared' ? (textOf(this.#cluster.get(mailbox)) ?? held) : held
-    if (link.state === 'in step' && counted !== undefined)
-      this.#mirror.update(mailbox, { held: counted, time: this.#cluster.timeOf(mailbox) })
+    if (counted !== undefined) this.#mirror.update(mailbox, { held: counted, time: this.#cluster.timeOf(mailbox) })
+    if (held === undefined || held === counted) return
+    // Its queue can still have the count from before.
+    this.#mirror.tell(mailbox, held)
+    const { told } = this.#mirror.get(mailbox)
+    link.afterReports(() => this.#mirror.get(mailbox).told === told && this.#mirror.update(mailbox, { told: [] }))
   }
 }
 

@@ -190,8 +190,11 @@ export class Switches {
 
   #askNext(): void {
     const { link, clock } = this.#options
-    const [next] = this.#tasks
-    if (next === undefined || this.#question !== undefined || link.state !== 'in step' || this.#listening.signal.aborted) return
+    if (this.#question !== undefined || link.state !== 'in step' || this.#listening.signal.aborted) return
+    // A night switch does not wait for all users, whose dialplan can be missing.
+    const tasks = [...this.#tasks]
+    const next = tasks.find(([, { kind }]) => kind === 'night') ?? tasks[0]
+    if (next === undefined) return
     const [key, task] = next
     this.#tasks.delete(key)
     const { held } = this.#mirror.get(key)

@@ -65,6 +65,8 @@ export class ScriptedAsterisk {
   status: number | undefined
   /** As `@device_state_filter` and `@mailbox_state_filter`. */
   filter = /./
+  /** Whether the setup has run with the setting `follow`. */
+  follows = true
   /** An overloaded Asterisk ignores UDP. */
   isOverloaded = false
   /** The `Custom:` states in its database: those that it has set itself, and not those that it was told. */
@@ -303,7 +305,7 @@ export class ScriptedAsterisk {
   /** The dialplan for messages of the node. */
   #dial(extension: string, body: string): number {
     if (/^\d$/.test(extension)) this.database.set(`DAYNIGHT/C${extension}`, body)
-    else if (extension === 'dnd' || extension === 'forwarding') {
+    else if (this.follows && (extension === 'dnd' || extension === 'forwarding')) {
       const [id, number = '', old, value = ''] = body.split('/')
       const read = (): string => this.database.get(`${families[extension][0]}/${number}`) ?? ''
       if (old !== value && old === read()) this.setSwitch(extension, number, value)
