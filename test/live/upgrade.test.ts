@@ -175,3 +175,20 @@ test('three servers are upgraded one after the other while a program changes sta
     expect((await client.members()).map((member) => member.version)).toEqual([version, version, version])
   }
 })
+
+test.for(['0348c29', 'c085828'])('a node of %s is not disturbed by shared texts, and passes them on', async (revision, t) => {
+  const lan = new Lan(t, 3)
+  const [first, second, between] = lan.hosts as [string, string, string]
+  lan.separate([first, second])
+  const [a, b] = [first, second].map((host) => new Host(t, host, ['--peer', '10.77.0.3:4001'])) as [Host, Host]
+  const old = new Host(t, between, ['--listen', '10.77.0.3:4001'])
+  await old.start(await bundleRevision(revision))
+  await Promise.all([a.start(today), b.start(today)])
+  await a.client.putValue('desk/104', '5001')
+  await a.client.setDeviceState('Custom:job', 'INUSE', 600_000)
+  await until(async () => (await b.client.value('desk/104'))?.value === '5001')
+  await b.client.deleteValue('desk/104')
+  await until(async () => (await a.client.value('desk/104')) === undefined)
+  await old.shows('Custom:job', 'INUSE')
+  expect(await old.client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }, { verdict: 'agrees' }], alarms: [] })
+})
