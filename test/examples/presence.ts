@@ -7,7 +7,8 @@ const online = defineChannel({ name: 'online', value: isFiniteNumber, reducer: s
 const node = createNode({ cluster: 'chat', channels: [online] })
 await node.start()
 
-new WebSocketServer({ port: 8080 }).on('connection', (socket, { url = '' }) => {
+const port = Number(process.env['PORT'] ?? 8080)
+new WebSocketServer({ port }).on('connection', (socket, { url = '' }) => {
   const user = url.slice(1)
   const tell = (): void => socket.send(JSON.stringify(node.list(online).map(({ key }) => key)))
   const leaving = new AbortController()

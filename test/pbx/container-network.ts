@@ -92,7 +92,7 @@ export class ContainerNetwork {
   }
 }
 
-const imageEnv = Object.fromEntries(
+const imageEnv: Record<string, string> = Object.fromEntries(
   [...read('src/packaging/Dockerfile').matchAll(/^ENV (\w+)=(.*)/gm)].map(([, name, value]) => [name, value]),
 )
 /** The first number that Debian gives to the user of a package. */
