@@ -52,7 +52,10 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
       await server.run('lampfield asterisk setup --yes')
       expect(await server.run('cat /etc/lampfield/lampfield.conf')).toContain('mailbox_storage = separate')
     }
+    const changes = watch(a, 'Custom:last')
     await arrived()
+    // Without res_manager_devicestate.so these tests would see no change at all.
+    await until(() => changes().includes('NOT_INUSE'))
   })
 
   test('invariant 11: the night mode in the database of a server does not return when it boots', { timeout: boots * 120_000 }, async () => {
