@@ -33,7 +33,7 @@ export class NodeConf {
   /** The path of the cluster key. */
   get keyFile(): string | undefined {
     const { value, source } = this.#views.find(({ name }) => name === 'key_file')!
-    return value === 'none' ? undefined : path(String(value), dirname(source))
+    return value === 'none' ? undefined : path(value, dirname(source))
   }
 
   /** Whether the setup has run on this server. */

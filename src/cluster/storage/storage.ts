@@ -78,12 +78,11 @@ async function readCopy(directory: string): Promise<Map<string, unknown> | undef
     try {
       await cp(directory, copy, { recursive: true })
       const level = await open(copy)
-      return new Map(
-        await level
-          .iterator()
-          .all()
-          .finally(() => level.close()),
-      )
+      try {
+        return new Map(await level.iterator().all())
+      } finally {
+        await level.close()
+      }
     } catch (error) {
       if (!isFull(error)) throw error
     } finally {
