@@ -53,7 +53,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     file = await buildDebianPackage()
     for (const server of [a!, b!]) await installPackage(server, file)
     before = await filesOf(a!)
-    outputs = [await a!.run('lampfield asterisk setup --yes'), await b!.run('lampfield asterisk setup --yes')]
+    // An Asterisk that polls its mailboxes is asked a second question: these servers share their voicemail storage.
+    outputs = [await a!.run('yes | lampfield asterisk setup'), await b!.run('yes | lampfield asterisk setup')]
     await applyConfig(a!)
     await applyConfig(b!)
   })

@@ -30,10 +30,12 @@ async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: Nod
     // A connection that was made by hand, and works, need not be what the setup would make.
     if (isWell && !node.isSetUp) return []
     const { site, modules } = await makePlan(await survey(consoleMaxMs), node, { held: status?.sipListen })
-    const steps = [
-      ...site.draft.changes.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`),
-      ...modules.map((name) => `load ${name}`),
-    ]
+    // The node learns a new port from Asterisk.
+    const withoutPort = (text = ''): string => text.replace(/^(asterisk = \S+):\d+/m, '$1')
+    const changes = site.draft.changes.filter(
+      ({ file, before, after }) => !(isWell && file === node.file && withoutPort(before) === withoutPort(after)),
+    )
+    const steps = [...changes.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`), ...modules.map((name) => `load ${name}`)]
     const again = `"lampfield asterisk setup" must run${node.isSetUp ? ' again' : ''}. Its plan: ${steps.join('. ')}.`
     if (site.obstacles.length > 0) return site.obstacles
     if (steps.length > 0) return [again]
