@@ -3,6 +3,7 @@ import { has } from '../test/machine.ts'
 import type { ManagerMessage } from '../test/pbx/manager.ts'
 import { plain } from '../test/pbx/plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from '../test/pbx/server.ts'
+import { programOf } from './cluster.ts'
 import type { Bench, Suite } from './suite.ts'
 
 /** How two Asterisk servers share their states, by the name of the row. */
@@ -70,7 +71,13 @@ export const asterisk: Suite = {
       const ends: (() => void | Promise<void>)[] = []
       try {
         const servers = await startPbxServers({ onTestFinished: (end) => void ends.push(end) }, [kindOf(1), kindOf(2)])
-        if (way === 'through Lampfield') for (const server of servers) await server.run('lampfield asterisk setup --yes')
+        for (const server of way === 'through Lampfield' ? servers : []) {
+          await server.write(
+            '/usr/local/bin/lampfield',
+            `#!/bin/sh\nexec node /srv${programOf(bench.lampfield).slice(process.cwd().length)} "$@"\n`,
+          )
+          await server.run('lampfield asterisk setup --yes')
+        }
         await measure(bench, way, servers[0]!, servers[1]!)
       } finally {
         for (const end of ends.reverse()) await end()
@@ -101,16 +108,18 @@ async function measure(bench: Bench, way: string, a: PbxServer, b: PbxServer): P
     await sleep(10)
   }
   // The first ones run code that is not compiled yet.
-  bench.add('Asterisk: single change (ms)', way, ...times.slice(100))
+  bench.add('single change (ms)', way, ...times.slice(100))
 
-  bench.progress(`${way}: 1,000 changes a second`)
-  const startedAt = now()
-  for (let sent = 0; sent < 10_000;) {
-    const due = Math.min(10_000, now() - startedAt)
-    for (; sent < due; sent += 1) set(a, nameOf(sent % 1000), sent % 2000 < 1000 ? 'INUSE' : 'NOT_INUSE')
-    await sleep(5)
+  for (let run = 0; run < 5; run += 1) {
+    bench.progress(`${way}: 1,000 changes a second`)
+    const startedAt = now()
+    for (let sent = 0; sent < 10_000;) {
+      const due = Math.min(10_000, now() - startedAt)
+      for (; sent < due; sent += 1) set(a, nameOf(sent % 1000), sent % 2000 < 1000 ? 'INUSE' : 'NOT_INUSE')
+      await sleep(5)
+    }
+    bench.add('behind after 10 s of 1,000 changes/s (ms)', way, await change(`Custom:last${run}`, 'INUSE'))
   }
-  bench.add('Asterisk: behind after 10 s of 1,000 changes/s (ms)', way, await change('Custom:last', 'INUSE'))
 
   for (const count of [1000, 6000]) {
     bench.progress(`${way}: ${count} devices, and a new Asterisk`)
@@ -124,6 +133,6 @@ async function measure(bench: Bench, way: string, a: PbxServer, b: PbxServer): P
     await b.startAsterisk()
     const all = shown(b, 'BUSY', devices)
     await b.manager.action('DeviceStateList')
-    bench.add(`Asterisk: starts until it shows all (ms)`, `${way}, ${count.toLocaleString('en')} devices`, (await all) - at)
+    bench.add(`a start until it shows ${count.toLocaleString('en')} devices (ms)`, way, (await all) - at)
   }
 }

@@ -4,7 +4,8 @@
  */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { build } from 'esbuild'
 import type { Place } from './products/product.ts'
@@ -32,26 +33,60 @@ export function prepareMachine(): void {
   run(`openssl req -x509 ${key} -out ${tls.certificate} -subj /CN=bench -addext subjectAltName=IP:${server},DNS:localhost`)
 }
 
-/** Builds Lampfield from a checkout, as one file with its libraries, because a process starts faster so. Returns the file. */
+/** What the built file of a checkout exports. */
+export type Built = typeof import('lampfield') & typeof import('lampfield/testing') & typeof import('../src/control/server.ts')
+
+/**
+ * Builds Lampfield from a checkout, as one file with its libraries, because a process starts faster so. Returns the file. The program lies beside it:
+ * see `programOf`.
+ */
 export async function buildLampfield(checkout: string, name: string): Promise<string> {
   const banner = "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)"
   const outfile = `${cache}/${name}.mjs`
   const common = { bundle: true, platform: 'node', format: 'esm', logLevel: 'warning' } as const
-  await build({ ...common, entryPoints: [`${checkout}/src/index.ts`], external: ['classic-level'], banner: { js: banner }, outfile })
+  const whole = { ...common, external: ['classic-level'], banner: { js: banner } }
+  const contents = ['index', 'testing', 'control/server'].map((file) => `export * from './src/${file}.ts'`).join('\n')
+  await build({ ...whole, stdin: { contents, resolveDir: resolve(checkout) }, outfile })
+  await build({ ...whole, entryPoints: [`${checkout}/src/cli/main.ts`], outfile: programOf(outfile) })
   await build({ ...common, entryPoints: ['bench/worker.ts'], packages: 'external', outfile: `${cache}/worker.mjs` })
   return outfile
 }
 
+/** It finds `package.json` two directories above itself. */
+export const programOf = (lampfield: string): string => lampfield.replace('lampfield-bench/', 'lampfield-bench-')
+
+/** The processor time of all threads that the bench has started, daemons among them, in milliseconds. */
+export function cpuMs(): number {
+  const ofProcess = (pid: string): number[] => {
+    try {
+      return readdirSync(`/proc/${pid}/task`).map((task) =>
+        Number(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'latin1').split(' ')[0]),
+      )
+    } catch {
+      return [] // It has just ended.
+    }
+  }
+  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name) && Number(name) !== process.pid)
+  return pids.flatMap(ofProcess).reduce((sum, ns) => sum + ns / 1e6, 0)
+}
+
 /** A host and the worker that runs on it. */
-class Host {
-  readonly #name = `host${(hostCount += 1)}`
-  readonly directory = `${root}/${this.#name}`
+export class Host {
+  readonly #name: string
+  readonly #isGiven: boolean
+  readonly directory: string = `${root}/host${(hostCount += 1)}`
   #process: ChildProcess | undefined
   readonly #calls = new Map<number, { resolve(answer: Answer): void; reject(error: Error): void }>()
   #lastId = 0
 
-  constructor(readonly address: string) {
+  /** Without `namespace` it is a new one on the switch. */
+  constructor(
+    readonly address: string,
+    namespace?: string,
+  ) {
+    ;[this.#name, this.#isGiven] = [namespace ?? `host${hostCount}`, namespace !== undefined]
     mkdirSync(this.directory)
+    if (this.#isGiven) return
     run(`ip netns add ${this.#name}`)
     run(`ip link add ${this.#name} up master switch type veth peer name eth0 netns ${this.#name}`)
     run(`ip -n ${this.#name} address add ${address}/24 dev eth0`)
@@ -122,6 +157,7 @@ class Host {
       this.#process = undefined
     }
     this.kill()
+    if (this.#isGiven) return
     // The kernel removes the namespace only a moment later. Until then the host would answer for its address.
     run(`ip link delete ${this.#name}`)
     run(`ip netns delete ${this.#name}`)
@@ -137,10 +173,10 @@ export class Cluster {
   constructor(
     readonly product: string,
     readonly lampfield: string,
-    count: number,
+    hosts: number | Host[],
     hasServer = false,
   ) {
-    this.hosts = Array.from({ length: count }, (_, number) => new Host(`10.77.0.${number + 1}`))
+    this.hosts = Array.isArray(hosts) ? hosts : Array.from({ length: hosts }, (_, number) => new Host(`10.77.0.${number + 1}`))
     if (hasServer) this.#server = new Host(server)
   }
 
@@ -191,6 +227,12 @@ export class Cluster {
   async count(keys: number, numbers: readonly number[] = [...this.hosts.keys()]): Promise<number> {
     const answers = await Promise.all(numbers.map((number) => this.hosts[number]!.tell({ do: 'count', keys })))
     return Math.max(...answers.map(({ at }) => at))
+  }
+
+  /** Of each running participant. */
+  usages(): Promise<Required<Answer>[]> {
+    const running = this.hosts.filter(({ isRunning }) => isRunning)
+    return Promise.all(running.map((host) => host.tell({ do: 'usage' }) as Promise<Required<Answer>>))
   }
 
   async stop(): Promise<void> {

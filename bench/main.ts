@@ -74,8 +74,8 @@ const print = (text: string): void => void process.stdout.write(`${text}\n`)
 const progress = (text: string): void =>
   void process.stderr.write(`${String(Math.round((Date.now() - startedAt) / 1000)).padStart(4)} s  ${text}\n`)
 
-// The start of 30 nodes takes a minute, and real Asterisk servers and a million names two each. Two revisions of Lampfield need no other products beside them.
-const unusual = [...(options.readme ? [] : ['asterisk', 'names', 'scale']), ...(options.against === undefined ? [] : ['versus'])]
+// Each of these takes minutes.
+const unusual = options.readme ? [] : ['asterisk', 'names', 'scale', 'convergence']
 const selected = pick(suites, options.only ?? Object.keys(suites).filter((name) => !unusual.includes(name)))
 const leftOut = new Map<string, string>()
 const compared = pick(products, options.product).filter(([name, { files = {} }]) => {
@@ -94,15 +94,16 @@ const folder = '.artifacts/bench'
 mkdirSync(folder, { recursive: true })
 const results: Result[] = []
 for (const [name, suite] of selected) {
-  const result: Result = { name, title: suite.title, about: suite.about ?? {}, figures: new Map() }
+  const result: Result = { name, title: suite.title, about: suite.about ?? {}, isCurve: suite.isCurve ?? false, figures: new Map() }
   for (let round = 0; round < Number(options.rounds); round += 1) {
     // By turns, so that both builds meet the same load of the machine.
     for (const [label, lampfield] of builds) {
       await suite.run({
         lampfield,
-        products: compared,
+        // The other products do not depend on the checkout.
+        products: compared.filter(([product]) => label === '' || product.startsWith('Lampfield')),
         progress: (text) => progress(`${name}: ${text}${label}`),
-        leaveOut: (product, reason) => leftOut.set(product, reason),
+        leaveOut: (product, reason) => leftOut.set(product + label, reason),
         add(measure, row, ...samples) {
           const rows = result.figures.get(measure) ?? new Map<string, number[]>()
           result.figures.set(measure, rows.set(row + label, [...(rows.get(row + label) ?? []), ...samples]))
@@ -118,5 +119,5 @@ for (const [name, suite] of selected) {
 }
 for (const [name, reason] of leftOut) print(`\nLeft out: ${name}, because ${reason}`)
 print(`\nEvery sample and a plot of each suite: ${folder}`)
-if (options.readme) writeReadme(results, machine)
+if (options.readme) writeReadme(results, machine, leftOut)
 process.exit()

@@ -1,7 +1,7 @@
 import { automerge } from './products/automerge.ts'
-import { corosync } from './products/corosync.ts'
+import { corosync, corosyncPacked } from './products/corosync.ts'
 import { kamailio } from './products/kamailio.ts'
-import { lampfield } from './products/lampfield.ts'
+import { lampfield, lampfieldProgram } from './products/lampfield.ts'
 import { libp2pStream } from './products/libp2p-stream.ts'
 import { nats } from './products/nats.ts'
 import type { Product } from './products/product.ts'
@@ -11,8 +11,10 @@ import { yWebsocket } from './products/y-websocket.ts'
 
 export const products: Readonly<Record<string, Product>> = {
   Lampfield: lampfield,
+  'Lampfield as the program': lampfieldProgram,
   'bare libp2p stream': libp2pStream,
   corosync,
+  'corosync, many changes in a message': corosyncPacked,
   Redis: redis,
   'NATS JetStream': nats,
   'Kamailio DMQ': kamailio,

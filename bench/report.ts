@@ -1,3 +1,5 @@
+/** The figures of a run as tables, as plots, and in the two README files. */
+import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 
 /** The samples of a suite. */
@@ -6,6 +8,8 @@ export interface Result {
   readonly title: string
   /** Columns of text: what a reader must know to compare the rows. */
   readonly about: Readonly<Record<string, (row: string) => string>>
+  /** Its rows are points on a curve. */
+  readonly isCurve: boolean
   /** By measure, which is a column, and by row. */
   readonly figures: Map<string, Map<string, number[]>>
 }
@@ -15,13 +19,14 @@ const rowsOf = ({ figures }: Result): string[] => [...new Set([...figures.values
 const quantile = (samples: readonly number[], part: number): number =>
   [...samples].sort((a, b) => a - b)[Math.floor(samples.length * part)]!
 
-const format = (value: number): string => (value >= 1000 ? Math.round(value).toLocaleString('en') : String(Number(value.toPrecision(2))))
+const format = (value: number): string =>
+  value >= 1000 ? Math.round(value).toLocaleString('en') : String(Number(value.toPrecision(value < 100 ? 2 : 3)))
 
-/** The median; of many samples also the 95th percentile. */
+/** The median and the spread: of many samples from the 5th to the 95th percentile, of few from the least to the most. */
 function summary(samples: readonly number[] = []): string {
   if (samples.length === 0) return '-'
-  const median = format(quantile(samples, 0.5))
-  return samples.length < 20 ? median : `${median} (p95 ${format(quantile(samples, 0.95))})`
+  const [low, median, high] = [0.05, 0.5, 0.95].map((part) => format(quantile(samples, part)))
+  return low === high ? median! : `${median} (${low} to ${high})`
 }
 
 /** A table in Markdown, which is also readable in a terminal. */
@@ -43,12 +48,51 @@ function markdown([head = [], ...body]: readonly (readonly string[])[]): string 
   return [line(head), line(widths.map((width) => '-'.repeat(width))), ...body.map(line)].join('\n')
 }
 
-/** One panel for each measure, on a logarithmic scale. Each sample is a dot, and the median a line with its value. Readable on light and dark pages. */
-export function plotOf(result: Result): string {
+const text = (x: number, y: number, content: string, anchor = 'start'): string =>
+  `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" text-anchor="${anchor}">${content}</text>`
+const dotsAt = (points: readonly (readonly [x: number, y: number])[]): string =>
+  `<path d="${points.map(([x, y]) => `M${x.toFixed(1)} ${y.toFixed(1)}h0`).join('')}" stroke="#3b82f6" stroke-width="5" stroke-linecap="round" opacity=".3"/>`
+const svg = (width: number, height: number, parts: readonly string[]): string =>
+  `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="13" fill="#808080">\n${parts.join('\n')}\n</svg>\n`
+
+/** One panel for each measure. Each sample is a dot, and the median has its value. Readable on light and dark pages. */
+export const plotOf = (result: Result): string => (result.isCurve ? curvesOf(result) : stripsOf(result))
+
+/** Rows from left to right at equal distances, values from 0 up. Rows of another checkout make a second line. */
+function curvesOf({ figures }: Result): string {
+  const [width, height, margin] = [440, 230, 45]
+  const parts = [...figures].flatMap(([measure, rows], panel) => {
+    const [left, top] = [(panel % 2) * width, Math.floor(panel / 2) * height]
+    const [pointOf, checkoutOf] = [(row: string) => row.replace(/ \(.*/, ''), (row: string) => /\(.*/.exec(row)?.[0]]
+    const points = [...new Set([...rows.keys()].map(pointOf))]
+    const most = Math.max(...[...rows.values()].flat(), Number.MIN_VALUE)
+    const x = (row: string): number =>
+      left + margin + (points.indexOf(pointOf(row)) * (width - 2 * margin)) / Math.max(1, points.length - 1)
+    const y = (value: number): number => top + height - margin - (value / most) * (height - 2 * margin - 10)
+    const lines = [...new Set([...rows.keys()].map(checkoutOf))].map((checkout) => {
+      const path = [...rows].flatMap(([row, samples]) =>
+        checkoutOf(row) === checkout ? `${x(row).toFixed(1)} ${y(quantile(samples, 0.5)).toFixed(1)}` : [],
+      )
+      return `<path d="M${path.join('L')}" fill="none" stroke="${checkout === undefined ? '#d97706' : '#888'}" stroke-width="2"/>`
+    })
+    return [
+      text(left + 15, top + 22, measure),
+      `<path d="M${left + 15} ${y(0)}h${width - 30}" stroke="#888"/>`,
+      ...points.map((point) => text(x(point), y(0) + 20, point, 'middle')),
+      ...lines,
+      ...[...rows].flatMap(([row, samples]) => [
+        dotsAt(samples.map((value) => [x(row), y(value)])),
+        text(x(row) - 6, y(quantile(samples, 0.5)) - 7, format(quantile(samples, 0.5)), 'end'),
+      ]),
+    ]
+  })
+  return svg(2 * width, Math.ceil(figures.size / 2) * height, parts)
+}
+
+/** Rows from top to bottom, values on a logarithmic scale. */
+function stripsOf(result: Result): string {
   const rows = rowsOf(result)
-  const [left, panel, gap, top, height] = [190, 200, 25, 40, 24]
-  const text = (x: number, y: number, content: string, anchor = 'start'): string =>
-    `<text x="${x.toFixed(1)}" y="${y}" text-anchor="${anchor}">${content}</text>`
+  const [left, panel, gap, top, height] = [250, 220, 25, 40, 24]
   const parts = rows.map((row, index) => text(left - 12, top + index * height + 17, row, 'end'))
   for (const [column, [measure, samples]] of [...result.figures].entries()) {
     const all = [...samples.values()].flat().map((value) => Math.log10(Math.max(value, 0.01)))
@@ -61,32 +105,26 @@ export function plotOf(result: Result): string {
       if (values === undefined) continue
       const y = top + index * height + 12
       const median = x(quantile(values, 0.5))
-      const dots = values.map((value) => `M${x(value).toFixed(1)} ${y}h0`).join('')
-      parts.push(`<path d="${dots}" stroke="#3b82f6" stroke-width="5" stroke-linecap="round" opacity=".3"/>`)
+      parts.push(dotsAt(values.map((value) => [x(value), y])))
       parts.push(`<path d="M${median.toFixed(1)} ${y - 8}v16" stroke="#d97706" stroke-width="2"/>`)
       parts.push(text(Math.max(...values.map(x)) + 6, y + 5, format(quantile(values, 0.5))))
     }
   }
-  const size = `${left + result.figures.size * (panel + gap)} ${top + rows.length * height + 10}`
-  return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${size}" font-family="sans-serif" font-size="13" fill="#808080">\n${parts.join('\n')}\n</svg>\n`
+  return svg(left + result.figures.size * (panel + gap), top + rows.length * height + 10, parts)
 }
 
 /** Writes all figures into bench/README.md, and the headline into README.md. */
-export function writeReadme(results: readonly Result[], machine: string): void {
-  const comparison = results.find(({ name }) => name === 'versus')!
-  writeFileSync('bench/versus.svg', plotOf(comparison))
-  const own = results.filter((result) => result !== comparison).flatMap(({ figures }) => [...figures])
-  const cells = own.map(([measure, rows]) => [
-    measure,
-    [...rows].map(([row, samples]) => `${row}: ${format(quantile(samples, 0.5))}`).join('; '),
-  ])
-  writeBetweenMarks('bench/README.md', [
-    tableOf(comparison),
-    '![The same figures with all samples](versus.svg)',
-    markdown([['Lampfield', 'medians'], ...cells]),
-    `Processes on one machine: ${machine}.`,
-  ])
-  writeBetweenMarks('README.md', [headlineOf(comparison)])
+export function writeReadme(results: readonly Result[], machine: string, leftOut: ReadonlyMap<string, string>): void {
+  const sections = results.flatMap((result) => {
+    const { name, title, isCurve } = result
+    const isPlotted = isCurve || name === 'versus'
+    if (isPlotted) writeFileSync(`bench/plots/${name}.svg`, plotOf(result))
+    return [`### ${name}`, `${title}.`, tableOf(result), ...(isPlotted ? [`![The same figures with all samples](plots/${name}.svg)`] : [])]
+  })
+  const missing = [...leftOut].map(([name, reason]) => `Left out: ${name}, because ${reason}.`)
+  writeBetweenMarks('bench/README.md', [`Processes on one machine: ${machine}.`, ...sections, ...missing])
+  writeBetweenMarks('README.md', [headlineOf(results.find(({ name }) => name === 'versus')!)])
+  execFileSync('npx', ['oxfmt', 'README.md', 'bench/README.md'])
 }
 
 function headlineOf({ figures }: Result): string {

@@ -17,5 +17,7 @@ export interface Bench {
 export interface Suite {
   readonly title: string
   readonly about?: Result['about']
+  /** Its rows are points on a curve. */
+  readonly isCurve?: boolean
   run(bench: Bench): Promise<void>
 }

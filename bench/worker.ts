@@ -7,6 +7,8 @@ import { products } from './products.ts'
 export type Command =
   | { readonly do: 'serve' | 'join'; readonly product: string; readonly place: Place }
   | { readonly do: 'set'; readonly key: string; readonly value: string }
+  /** Sets another key first, as a call does. */
+  | { readonly do: 'second'; readonly key: string; readonly value: string; readonly afterMs: number }
   /** Changes one key again and again, with a pause after each change. */
   | { readonly do: 'change'; readonly key: string; readonly changes: number; readonly pauseMs: number }
   /** Changes the keys `Storm/<first>`, `Storm/<first + 1>` and so on in turn, in batches that leave time for other work. */
@@ -17,15 +19,20 @@ export type Command =
   | { readonly do: 'expect'; readonly key: string; readonly value: string | undefined }
   /** Answers when so many keys of storms have been seen. */
   | { readonly do: 'count'; readonly keys: number }
-  | { readonly do: 'usage' }
+  | { readonly do: 'usage' | 'heap' }
 
 export interface Answer {
   /** When it happened, in milliseconds on a clock that all processes share. */
   readonly at: number
   readonly heapBytes?: number
   readonly cpuMs?: number
-  /** Everything that the process has written, most of it to sockets. */
-  readonly writtenBytes?: number
+  /** What the host has sent, with all headers. */
+  readonly sentBytes?: number
+  /** How many TCP connections the host has accepted. */
+  readonly accepted?: number
+  /** How often a value has disappeared, and how often a member was suspected. */
+  readonly losses?: number
+  readonly suspicions?: number
 }
 
 const storm = 'Storm/'
@@ -38,10 +45,13 @@ const values = new Map<string, { readonly value: string | undefined; readonly at
 /** Whether a key of a storm has been seen. A byte for each, so that the heap holds only what the product needs. */
 const known = new Uint8Array(1_000_000)
 let knownCount = 0
+const counts = { losses: 0, suspicions: 0 }
 let waiting: { readonly isMet: () => boolean; readonly resolve: (at: number) => void }[] = []
 
 function seen(key: string, value: string | undefined): void {
   if (key.startsWith(call)) return
+  if (key === 'Suspicion') counts.suspicions += 1
+  if (value === undefined) counts.losses += 1
   if (key.startsWith(storm)) {
     const number = Number(key.slice(storm.length))
     if (known[number] === 1) return
@@ -71,6 +81,11 @@ async function run(command: Command): Promise<Partial<Answer>> {
       const at = now()
       publish(command.key, command.value)
       return { at }
+    }
+    case 'second': {
+      publish('First', command.value)
+      await sleep(command.afterMs)
+      return run({ ...command, do: 'set' })
     }
     case 'change': {
       for (let change = 0; change < command.changes; change += 1) {
@@ -106,10 +121,17 @@ async function run(command: Command): Promise<Partial<Answer>> {
     case 'count':
       return { at: await until(() => knownCount >= command.keys) }
     case 'usage': {
-      globalThis.gc?.()
       const { user, system } = process.cpuUsage()
-      const written = /wchar: (\d+)/.exec(readFileSync('/proc/self/io', 'utf8'))?.[1]
-      return { heapBytes: process.memoryUsage().heapUsed, cpuMs: (user + system) / 1000, writtenBytes: Number(written) }
+      const cards = readFileSync('/proc/net/dev', 'utf8')
+        .split('\n')
+        .filter((line) => /eth0|line/.test(line))
+      const sentBytes = cards.reduce((sum, line) => sum + Number(line.split(/[:\s]+/).filter(Boolean)[9]), 0)
+      const accepted = Number(/^Tcp: \d.*/m.exec(readFileSync('/proc/net/snmp', 'utf8'))![0].split(' ')[6])
+      return { cpuMs: (user + system) / 1000, sentBytes, accepted, ...counts }
+    }
+    case 'heap': {
+      globalThis.gc?.()
+      return { heapBytes: process.memoryUsage().heapUsed }
     }
   }
 }

@@ -11,12 +11,12 @@ const program = '/usr/sbin/corosync'
  * A closed process group (CPG), through a small program in C beside the worker. CPG keeps nothing: as in Asterisk's res_corosync, every member
  * would repeat its states when another one joins.
  */
-export const corosync: Product = {
+const corosyncWith = (messages: 'single' | 'packed'): Product => ({
   encryption: 'AES-256, SHA-256',
   keeper: 'none',
   files: { [program]: 'corosync', '/usr/include/corosync/cpg.h': 'libcpg-dev', '/usr/bin/gcc': 'gcc' },
   takesBursts: true,
-  reportsDeath: true,
+  reportsDeath: messages === 'single',
   async join({ addresses, directory }, seen) {
     const [key, configuration, client] = [join(directory, 'key'), join(directory, 'corosync.conf'), join(directory, 'cpg-client')]
     writeFileSync(key, Buffer.alloc(128, 'bench'))
@@ -25,7 +25,7 @@ export const corosync: Product = {
     for (const place of ['/run', '/dev/shm', '/var/lib/corosync']) execFileSync('mount', ['-t', 'tmpfs', 'none', place])
     spawn(program, ['-f', '-c', configuration], { stdio: 'ignore' })
     execFileSync('gcc', ['-O2', '-o', client, 'bench/products/cpg-client.c', '-lcpg'])
-    const { stdin, stdout } = spawn(client, { stdio: ['pipe', 'pipe', 'inherit'] })
+    const { stdin, stdout } = spawn(client, [messages], { stdio: ['pipe', 'pipe', 'inherit'] })
     const lines = createInterface({ input: stdout })
     lines.on('line', (line) => {
       const [key = '', value] = line.split(' ')
@@ -34,7 +34,11 @@ export const corosync: Product = {
     await once(lines, 'line')
     return (key, value) => void stdin.write(`${key} ${value}\n`)
   },
-}
+})
+
+/** A message for each change, as in res_corosync. */
+export const corosync: Product = corosyncWith('single')
+export const corosyncPacked: Product = corosyncWith('packed')
 
 /** The defaults, but for real-time priority, which the bench may not use. */
 const configure = (addresses: readonly string[], key: string): string => `totem {

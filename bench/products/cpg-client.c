@@ -1,7 +1,8 @@
 /*
- * A member of a closed process group of corosync. Each line of its input is a message to the group. Its output has a line for each message, and
- * "Node/1 INUSE" or "Node/1" when node 1 joins or leaves.
+ * A member of a closed process group of corosync. Each line of its input is a message to the group; with the argument "packed", all lines
+ * that have arrived share one. Its output has each line of each message, and "Node/1 INUSE" or "Node/1" when node 1 joins or leaves.
  */
+#define _GNU_SOURCE
 #include <corosync/cpg.h>
 #include <poll.h>
 #include <stdio.h>
@@ -39,7 +40,8 @@ static void publish(char *line, size_t length) {
   check("cpg_mcast_joined", error);
 }
 
-int main(void) {
+int main(int argc, char **argv) {
+  int is_packed = argc > 1 && strcmp(argv[1], "packed") == 0;
   static char input[1 << 16];
   size_t filled = 0;
   int descriptor;
@@ -57,7 +59,8 @@ int main(void) {
       if (count <= 0) return 0;
       filled += (size_t)count;
       char *begin = input, *end;
-      for (; (end = memchr(begin, '\n', filled - (size_t)(begin - input))) != NULL; begin = end + 1) publish(begin, (size_t)(end - begin));
+      for (; (end = (is_packed ? memrchr : memchr)(begin, '\n', filled - (size_t)(begin - input))) != NULL; begin = end + 1)
+        publish(begin, (size_t)(end - begin));
       filled -= (size_t)(begin - input);
       memmove(input, begin, filled);
     }

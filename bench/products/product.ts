@@ -33,7 +33,7 @@ export interface Product {
   readonly files?: Readonly<Record<string, string>>
   /** Whether it makes messages of many changes at once by itself. */
   readonly takesBursts: boolean
-  /** Whether it tells the others within a minute that the host of a participant is silent. */
+  /** Whether it tells the others within a minute that the host of a participant is silent, unless another row shows this. */
   readonly reportsDeath: boolean
   /** Starts the server that all participants share. */
   serve?(place: Place): Promise<void>
