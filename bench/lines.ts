@@ -19,7 +19,7 @@ async function withLine(bench: Bench, options: LineOptions, measure: Measure): P
   const line = await Line.open(life, addRouter(hosts), options)
   const cluster = new Cluster('Lampfield', bench.lampfield, [new Host(officeAddress, hosts[0]), new Host(line.address, line.host)])
   await cluster.start([0])
-  await measure(cluster, line, () => line.fill(life, hosts[0]!, officeAddress))
+  await measure(cluster, line, () => line.backUp(life, hosts[0]!, officeAddress))
   await cluster.stop()
   for (const end of ends.reverse()) await end()
 }

@@ -79,7 +79,7 @@ export class Line {
   }
 
   /** Fills the upload with a TCP connection to a host of the head office, as a backup does. Returns what ends it. */
-  async fill(life: Lifetime, host: string, address: string): Promise<() => void> {
+  async backUp(life: Lifetime, host: string, address: string): Promise<() => void> {
     const run = (where: string, code: string) => spawn('ip', ['netns', 'exec', where, process.execPath, '-e', code])
     const port = 9000 + this.#number
     const sink = run(host, `net.createServer((socket) => socket.resume()).listen(${port}, () => console.log('listening'))`)

@@ -1,13 +1,23 @@
 /** The virtual network, with cuts, packet loss, suspended hosts and lines between sites. */
+import type { NetworkHandlers } from '../cluster/network/network.ts'
 import type { VirtualClock } from './virtual-clock.ts'
 import { VirtualLine, type LineOptions, type Route } from './virtual-line.ts'
-import type { VirtualNetwork } from './virtual-network.ts'
 
 /** After at most this time, each end of a cut connection notices the cut. */
 const noticeMs = 4000
 const resendMs = 400
 /** TCP sends a lost packet again after this time. */
 const repeatMs = 200
+
+/** @internal What the network knows of a node on it. */
+export interface Station {
+  readonly name: string
+  readonly peer: string
+  readonly handlers: NetworkHandlers | undefined
+  addresses(): string[]
+  isConnected(to: Station): boolean
+  lose(to: Station): void
+}
 
 /**
  * The network of a virtual cluster. Connections deliver messages in order or lose them. A cut stops messages at once, and each end notices it at
@@ -99,7 +109,7 @@ export class VirtualLan {
   }
 
   /** @internal Multicast DNS. */
-  announce(network: VirtualNetwork): void {
+  announce(network: Station): void {
     for (const { network: other } of this.#hosts.values()) {
       if (other === undefined || other === network || this.isCut(network.name, other.name)) continue
       if (this.route(network.name, other.name).length > 0) continue
@@ -109,7 +119,7 @@ export class VirtualLan {
   }
 
   /** @internal With `onLost` it is sent again after a short cut, as TCP does. */
-  deliver(from: VirtualNetwork, to: VirtualNetwork, arrive: () => void, onLost?: () => void): void {
+  deliver(from: Station, to: Station, arrive: () => void, onLost?: () => void): void {
     const path = `${from.name}>${to.name}`
     const lateMs = onLost !== undefined && this.#loss > 0 && this.random() < this.#loss ? repeatMs : 0
     const at = Math.max(this.#deliveries.get(path) ?? 0, this.clock.now() + lateMs + 0.2 + this.random() * (this.#loss > 0 ? 20 : 2))
@@ -134,7 +144,7 @@ const pathOf = (a: string, b: string): string => (a < b ? `${a}-${b}` : `${b}-${
 
 /** One computer: it runs at most one node. */
 class VirtualHost {
-  network: VirtualNetwork | undefined
+  network: Station | undefined
   /** After a power failure it answers no packet. */
   isOff = false
   #waiting: (() => void)[] | undefined

@@ -3,7 +3,7 @@ import type { Cancel, Clock } from '../cluster/environment.ts'
 import type { Identity } from '../cluster/network/identity.ts'
 import { handshakeTrips, limits } from '../cluster/network/limits.ts'
 import type { Network, NetworkHandlers } from '../cluster/network/network.ts'
-import type { VirtualLan } from './virtual-lan.ts'
+import type { Station, VirtualLan } from './virtual-lan.ts'
 import { Pipe, type Route } from './virtual-line.ts'
 
 /** Each node chooses so many neighbours. Messages are forwarded between a node and those that it chose, in both directions, as in gossipsub. */
@@ -23,7 +23,7 @@ interface Connection {
 }
 
 /** @internal The network of one node. */
-export class VirtualNetwork implements Network {
+export class VirtualNetwork implements Network, Station {
   peer = ''
   handlers: NetworkHandlers | undefined
   /** By peer ID. */
@@ -103,15 +103,19 @@ export class VirtualNetwork implements Network {
     return undefined
   }
 
+  #networkOn(name: string): VirtualNetwork | undefined {
+    return this.lan.host(name).network as VirtualNetwork | undefined
+  }
+
   /** The node that takes connections on this host. */
   #answering(name: string): VirtualNetwork | undefined {
-    const { network: to, isPaused } = this.lan.host(name)
-    return isPaused || to === this || this.handlers === undefined || this.lan.isCut(this.name, name) ? undefined : to
+    const to = this.#networkOn(name)
+    return this.lan.host(name).isPaused || to === this || this.handlers === undefined || this.lan.isCut(this.name, name) ? undefined : to
   }
 
   async #dialFar(name: string, peer: string | undefined, responseMs: number): Promise<string | undefined> {
     if (!(await this.#responds(name, responseMs))) return undefined
-    const [to, startedAt] = [this.lan.host(name).network, this.lan.clock.now()]
+    const [to, startedAt] = [this.#networkOn(name), this.lan.clock.now()]
     if (to === undefined) return undefined
     if (this.isConnected(to)) return (peer ?? to.peer) === to.peer ? to.peer : undefined
     const [there, back] = [this.#pipeTo(to, ignore), to.#pipeTo(this, ignore)]

@@ -82,7 +82,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
 
   test('no lamp changes while a backup fills 1 Mbit/s, and a node that restarts meanwhile connects', async (t) => {
     const { host, lines, servers } = await startSites(t, { kbitPerSecond: 1000, bufferMs: 3000, nat: true })
-    await lines[0]!.fill(t, host, officeAddress)
+    await lines[0]!.backUp(t, host, officeAddress)
     await servers[0]!.until(({ node }) => node.members()[1]!.roundTripMs! > 2500)
     await servers[1]!.run(restart)
     await servers[0]!.until(hasRestarted, 'branch0')

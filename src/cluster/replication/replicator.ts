@@ -9,8 +9,11 @@ import { meshMax, type Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
 import type { Replica } from './replica.ts'
 
-/** Changes within this time share a message. Each message takes some 0.5 ms of processor time here, and as much on every other node. */
-const batchMs = 10
+/**
+ * Each message takes some 0.5 ms of processor time here, and as much on every other node. So a node sends one in `ms` on average. After a pause it
+ * can send `ahead` more at once, since a call changes several lamps.
+ */
+const pace = { ms: 10, ahead: 3 }
 /** Larger messages are published without their updates. Each receiver then fetches them at its own pace. */
 const updatesMaxBytes = 256 * 1024
 /** A new node gets this time for each member to connect with it. */
@@ -19,7 +22,8 @@ const connectMsPerMember = 1000
 export class Replicator {
   isPublishing = false
   #isCommitDue = false
-  #committedAt = Number.NEGATIVE_INFINITY
+  /** When the messages so far would have ended at the average pace. */
+  #pacedUntil = Number.NEGATIVE_INFINITY
   #signedAt = Number.NEGATIVE_INFINITY
   /** Another node suspects this one. */
   #isRefuting = false
@@ -100,18 +104,19 @@ export class Replicator {
     return connections < this.memberlist.knownCount - 1
   }
 
-  /** The first change after a pause is published at the end of the current turn. The following ones wait and share a message. */
+  /** The first changes after a pause are published at the end of the current turn. The following ones wait and share a message. */
   commitSoon(): void {
     if (this.#isCommitDue || !this.isPublishing) return
     this.#isCommitDue = true
-    const waitMs = this.#committedAt + batchMs - this.clock.now()
+    const waitMs = this.#pacedUntil - pace.ahead * pace.ms - this.clock.now()
     if (waitMs <= 0) queueMicrotask(() => this.commit())
     else this.clock.after(waitMs, () => this.commit())
   }
 
   commit(): void {
     this.#isCommitDue = false
-    this.#committedAt = this.clock.now()
+    const now = this.clock.now()
+    this.#pacedUntil = Math.min(Math.max(this.#pacedUntil, now), now + pace.ahead * pace.ms) + pace.ms
     if (!this.isPublishing) return
     this.#publish(this.own.commit(this.head()))
     if (!this.own.hasChanges) return
