@@ -17,6 +17,7 @@ import { ip, Lan } from '../lan.ts'
 const directory = makeDirectory()
 const today = await bundle('src/cli/main.ts')
 const release02 = await bundleRevision('0348c29')
+const release03 = await bundleRevision('c085828')
 
 /** A host with a data directory. Any release of the program can run there. */
 class Host {
@@ -59,6 +60,8 @@ class Host {
 test.for([
   ['the release 0.2 joins a server of today', release02, today],
   ['a server of today joins the release 0.2', today, release02],
+  ['the release 0.3 joins a server of today', release03, today],
+  ['a server of today joins the release 0.3', today, release03],
 ] as const)('%s: each has the states of the other, and sees its death', { timeout: 120_000 }, async ([, joining, waiting], t) => {
   const { hosts } = new Lan(t, 2)
   const key = join(directory, `${hosts[0]}.key`)
@@ -128,53 +131,59 @@ class Comparison {
   }
 }
 
-test('three servers are upgraded one after the other while a program changes states, and no lamp is wrong for longer', async (t) => {
-  const lan = new Lan(t, 3)
-  // Servers of release 0.2 find each other only by a default route.
-  for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
-  const hosts = lan.hosts.map((host) => new Host(t, host))
-  const hasOthers = async ({ client }: Host): Promise<boolean> =>
-    (await client.members()).filter(({ status, complete }) => status === 'alive' && complete).length === 2
-  await Promise.all(hosts.map((host) => host.start(release02)))
-  for (const host of hosts) await until(() => hasOthers(host))
-  const comparison = new Comparison(hosts)
-  let isOver = false
-  // One program on each host changes a lamp. While the node is being replaced, it tries again.
-  const programs = hosts.map(async ({ client }, index) => {
-    for (let turn = 0; !isOver; turn += 1) {
-      const [lamp, state] = [`Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE'] as const
-      const isSet = await client.setDeviceState(lamp, state).then(
-        () => true,
-        () => false,
-      )
-      if (isSet) comparison.lamps.set(lamp, state)
-      await setTimeout(300)
+test.for([
+  ['0.2', release02],
+  ['0.3', release03],
+] as const)(
+  'three servers of %s are upgraded one after the other while states change, and no lamp is wrong for longer',
+  async ([, release], t) => {
+    const lan = new Lan(t, 3)
+    // Servers of release 0.2 find each other only by a default route.
+    for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
+    const hosts = lan.hosts.map((host) => new Host(t, host))
+    const hasOthers = async ({ client }: Host): Promise<boolean> =>
+      (await client.members()).filter(({ status, complete }) => status === 'alive' && complete).length === 2
+    await Promise.all(hosts.map((host) => host.start(release)))
+    for (const host of hosts) await until(() => hasOthers(host))
+    const comparison = new Comparison(hosts)
+    let isOver = false
+    // One program on each host changes a lamp. While the node is being replaced, it tries again.
+    const programs = hosts.map(async ({ client }, index) => {
+      for (let turn = 0; !isOver; turn += 1) {
+        const [lamp, state] = [`Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE'] as const
+        const isSet = await client.setDeviceState(lamp, state).then(
+          () => true,
+          () => false,
+        )
+        if (isSet) comparison.lamps.set(lamp, state)
+        await setTimeout(300)
+      }
+    })
+    await until(() => comparison.lamps.size === 3)
+    let restartMs = 0
+    for (const host of hosts) {
+      await setTimeout(2000)
+      const startedAt = performance.now()
+      // systemd sends it for a restart.
+      await host.stop('SIGUSR2')
+      await host.start(today)
+      await until(() => hasOthers(host))
+      restartMs = Math.max(restartMs, performance.now() - startedAt)
     }
-  })
-  await until(() => comparison.lamps.size === 3)
-  let restartMs = 0
-  for (const host of hosts) {
     await setTimeout(2000)
-    const startedAt = performance.now()
-    // systemd sends it for a restart.
-    await host.stop('SIGUSR2')
-    await host.start(today)
-    await until(() => hasOthers(host))
-    restartMs = Math.max(restartMs, performance.now() - startedAt)
-  }
-  await setTimeout(2000)
-  isOver = true
-  await Promise.all(programs)
-  await comparison.end()
-  process.stderr.write(
-    `a restart took up to ${Math.round(restartMs)} ms, and a lamp was wrong for up to ${Math.round(comparison.longestMs)} ms\n`,
-  )
-  expect(comparison.longestMs).toBeLessThan(restartMs)
-  for (const { client } of hosts) {
-    expect(await client.check()).toMatchObject({ agreed: true, members: [{}, {}] })
-    expect((await client.members()).map((member) => member.version)).toEqual([version, version, version])
-  }
-})
+    isOver = true
+    await Promise.all(programs)
+    await comparison.end()
+    process.stderr.write(
+      `a restart took up to ${Math.round(restartMs)} ms, and a lamp was wrong for up to ${Math.round(comparison.longestMs)} ms\n`,
+    )
+    expect(comparison.longestMs).toBeLessThan(restartMs)
+    for (const { client } of hosts) {
+      expect(await client.check()).toMatchObject({ agreed: true, members: [{}, {}] })
+      expect((await client.members()).map((member) => member.version)).toEqual([version, version, version])
+    }
+  },
+)
 
 test.for(['0348c29', 'c085828'])('a node of %s is not disturbed by shared texts, and passes them on', async (revision, t) => {
   const lan = new Lan(t, 3)
