@@ -5,7 +5,7 @@ import { cpus, loadavg } from 'node:os'
 import { parseArgs } from 'node:util'
 import { buildLampfield, prepareMachine } from './cluster.ts'
 import { products } from './products.ts'
-import { plotOf, tableOf, writeReadme, type Result } from './report.ts'
+import { leftOutOf, plotOf, tableOf, writeReadme, type Result } from './report.ts'
 import { suites } from './suites.ts'
 
 // The first process of a process namespace ignores signals unless it handles them. With its end the kernel ends all others.
@@ -19,7 +19,7 @@ const usage = `npm run bench -- [options]
   --product NAME       compare only with this product: ${Object.keys(products).join(', ')}
   --rounds N           repeat each suite N times (default 1)
   --against CHECKOUT   measure the Lampfield of another checkout by turns with this one
-  --readme             measure everything and write the figures into bench/README.md
+  --readme             write the figures into bench/README.md: of all suites, or of those in --only
   --help               print this text
 
 --only and --product can be given several times.
@@ -63,7 +63,7 @@ function fail(sentence: string): never {
   process.exit(2)
 }
 
-if (options.readme && (options.only ?? options.against) !== undefined) fail('--readme needs all suites: leave out --only and --against')
+if (options.readme && options.against !== undefined) fail('--readme tells the figures of this checkout: leave out --against')
 
 const git = (...args: readonly string[]): string => execFileSync('git', args, { encoding: 'utf8' }).trim()
 if (options.readme && git('status', '--porcelain', 'src', 'package-lock.json') !== '')
@@ -77,11 +77,10 @@ const progress = (text: string): void =>
 // Each of these takes minutes.
 const unusual = options.readme ? [] : ['asterisk', 'names', 'scale', 'convergence']
 const selected = pick(suites, options.only ?? Object.keys(suites).filter((name) => !unusual.includes(name)))
-const leftOut = new Map<string, string>()
 const compared = pick(products, options.product).filter(([name, { files = {} }]) => {
   const missing = Object.entries(files).filter(([file]) => !existsSync(file))
   if (missing.length > 0)
-    leftOut.set(name, `it is not installed (apt install ${missing.map(([, debianPackage]) => debianPackage).join(' ')})`)
+    print(`Left out: ${name}, because it is not installed (apt install ${missing.map(([, debianPackage]) => debianPackage).join(' ')})`)
   return missing.length === 0
 })
 
@@ -92,9 +91,15 @@ if (options.against !== undefined) builds.set(` (${options.against})`, await bui
 
 const folder = '.artifacts/bench'
 mkdirSync(folder, { recursive: true })
-const results: Result[] = []
 for (const [name, suite] of selected) {
-  const result: Result = { name, title: suite.title, about: suite.about ?? {}, isCurve: suite.isCurve ?? false, figures: new Map() }
+  const result: Result = {
+    name,
+    title: suite.title,
+    about: suite.about ?? {},
+    isCurve: suite.isCurve ?? false,
+    figures: new Map(),
+    leftOut: new Map(),
+  }
   for (let round = 0; round < Number(options.rounds); round += 1) {
     // By turns, so that both builds meet the same load of the machine.
     for (const [label, lampfield] of builds) {
@@ -103,7 +108,7 @@ for (const [name, suite] of selected) {
         // The other products do not depend on the checkout.
         products: compared.filter(([product]) => label === '' || product.startsWith('Lampfield')),
         progress: (text) => progress(`${name}: ${text}${label}`),
-        leaveOut: (product, reason) => leftOut.set(product + label, reason),
+        leaveOut: (product, reason) => result.leftOut.set(product + label, reason),
         add(measure, row, ...samples) {
           const rows = result.figures.get(measure) ?? new Map<string, number[]>()
           result.figures.set(measure, rows.set(row + label, [...(rows.get(row + label) ?? []), ...samples]))
@@ -111,13 +116,12 @@ for (const [name, suite] of selected) {
       })
     }
   }
-  results.push(result)
   const figures = Object.fromEntries([...result.figures].map(([measure, rows]) => [measure, Object.fromEntries(rows)]))
   writeFileSync(`${folder}/${name}.json`, JSON.stringify({ name, title: suite.title, machine, figures }))
   writeFileSync(`${folder}/${name}.svg`, plotOf(result))
   print(`\n${suite.title}\n\n${tableOf(result)}`)
+  for (const sentence of leftOutOf(result)) print(`\n${sentence}`)
+  if (options.readme) writeReadme(result, `${machine}, load ${loadavg()[0]!.toFixed(1)}`)
 }
-for (const [name, reason] of leftOut) print(`\nLeft out: ${name}, because ${reason}`)
 print(`\nEvery sample and a plot of each suite: ${folder}`)
-if (options.readme) writeReadme(results, machine, leftOut)
 process.exit()

@@ -12,6 +12,8 @@ export interface Result {
   readonly isCurve: boolean
   /** By measure, which is a column, and by row. */
   readonly figures: Map<string, Map<string, number[]>>
+  /** What could not be measured, with the reason. */
+  readonly leftOut: Map<string, string>
 }
 
 const rowsOf = ({ figures }: Result): string[] => [...new Set([...figures.values()].flatMap((rows) => [...rows.keys()]))]
@@ -113,17 +115,15 @@ function stripsOf(result: Result): string {
   return svg(left + result.figures.size * (panel + gap), top + rows.length * height + 10, parts)
 }
 
-/** Writes all figures into bench/README.md, and the headline into README.md. */
-export function writeReadme(results: readonly Result[], machine: string, leftOut: ReadonlyMap<string, string>): void {
-  const sections = results.flatMap((result) => {
-    const { name, title, isCurve } = result
-    const isPlotted = isCurve || name === 'versus'
-    if (isPlotted) writeFileSync(`bench/plots/${name}.svg`, plotOf(result))
-    return [`### ${name}`, `${title}.`, tableOf(result), ...(isPlotted ? [`![The same figures with all samples](plots/${name}.svg)`] : [])]
-  })
-  const missing = [...leftOut].map(([name, reason]) => `Left out: ${name}, because ${reason}.`)
-  writeBetweenMarks('bench/README.md', [`Processes on one machine: ${machine}.`, ...sections, ...missing])
-  writeBetweenMarks('README.md', [headlineOf(results.find(({ name }) => name === 'versus')!)])
+export const leftOutOf = ({ leftOut }: Result): string[] => [...leftOut].map(([name, reason]) => `Left out: ${name}, because ${reason}.`)
+
+/** Replaces the section of a suite in bench/README.md. The comparison also gives README.md its headline. */
+export function writeReadme(result: Result, machine: string): void {
+  const { name, title, isCurve } = result
+  const plot = isCurve || name === 'versus' ? [`![The same figures with all samples](plots/${name}.svg)`] : []
+  if (plot.length > 0) writeFileSync(`bench/plots/${name}.svg`, plotOf(result))
+  writeBetweenMarks('bench/README.md', name, [`${title}.`, tableOf(result), ...plot, ...leftOutOf(result), `${machine}.`])
+  if (name === 'versus') writeBetweenMarks('README.md', 'bench', [headlineOf(result)])
   execFileSync('npx', ['oxfmt', 'README.md', 'bench/README.md'])
 }
 
@@ -136,8 +136,8 @@ function headlineOf({ figures }: Result): string {
   )
 }
 
-function writeBetweenMarks(file: string, paragraphs: readonly string[]): void {
-  const marks = /(<!-- bench -->\n)[^]*(<!-- \/bench -->)/
+function writeBetweenMarks(file: string, name: string, paragraphs: readonly string[]): void {
+  const marks = new RegExp(`(<!-- ${name} -->\\n)[^]*(<!-- /${name} -->)`)
   writeFileSync(
     file,
     readFileSync(file, 'utf8').replace(marks, (_, begin: string, end: string) => `${begin}\n${paragraphs.join('\n\n')}\n\n${end}`),
