@@ -1,3 +1,4 @@
+/** The sections of pjsip.conf with which Asterisk and its node publish to each other. */
 import { isIP } from 'node:net'
 import { addressText, type AsteriskSettings } from './settings.ts'
 

@@ -1,3 +1,4 @@
+/** Sends states to Asterisk as SIP publications. */
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../cluster/environment.ts'
 import type { SipSocket } from './sip-socket.ts'

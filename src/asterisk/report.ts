@@ -26,7 +26,7 @@ export interface Report {
 export interface Known {
   /** The value of the last report. */
   readonly held?: string | undefined
-  /** Values that Asterisk can still report although nobody sets them, mostly because the node has told them. The newest one is last. */
+  /** Values that Asterisk can still report although no phone or program sets them, mostly because the node has told them. The newest one is last. */
   readonly told: readonly string[]
   /** Of a key in Asterisk's database: values that it had so lately that its disk can still have them. */
   readonly unsaved?: readonly string[] | undefined

@@ -1,3 +1,4 @@
+/** The UDP socket over which the node exchanges SIP requests and responses with Asterisk. */
 import { randomUUID } from 'node:crypto'
 import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { LampfieldError } from '../model/error.ts'

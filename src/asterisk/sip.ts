@@ -1,3 +1,4 @@
+/** Reads and writes SIP messages. */
 import { createHash, randomUUID } from 'node:crypto'
 import { invalid } from '../model/error.ts'
 import type { Credentials } from './settings.ts'

@@ -1,3 +1,4 @@
+/** The JSON bodies in which Asterisk publishes device states and mailboxes. */
 import { isDeviceState, type DeviceState } from '../model/device-state.ts'
 import { parseEntityId, type EntityId } from '../model/entity-id.ts'
 import { invalid } from '../model/error.ts'

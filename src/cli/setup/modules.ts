@@ -24,7 +24,7 @@ const forFollow = ['res_pjsip_messaging.so', 'func_cut.so', 'func_db.so', 'func_
 /** Plans the lines of modules.conf. Returns the modules that must be loaded now. */
 export function planModules(site: Site, { credentials, follow = [] }: AsteriskSettings): string[] {
   const { running, obstacles } = site
-  // Without it, Asterisk asks nobody for a password.
+  // Without it, Asterisk asks for no password.
   const forCredentials = credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
   const modules = [...needed, ...forCredentials, ...(follow.length > 0 ? forFollow : [])]
   const missing = modules.filter((module) => !running.modules.has(module))

@@ -21,7 +21,7 @@ export interface Plan {
   readonly settings: AsteriskSettings
   /** Modules that Asterisk must load. */
   readonly modules: readonly string[]
-  /** Asterisk polls its mailboxes, and nobody has said yet whether the servers share their storage. */
+  /** Asterisk polls its mailboxes, and no setting says yet whether the servers share their storage. */
   readonly needsStorage: boolean
 }
 
