@@ -113,8 +113,8 @@ const faults: readonly Fault[] = [
   {
     name: 'an acknowledged value is not on disk',
     invariant: 8,
-    find: 'await this.#write(name, entry)',
-    replace: 'if (this.#kept.size % 4 > 0) await this.#write(name, entry)',
+    find: 'keep(`entry/${channel.name}/${key}`, entry)',
+    replace: 'this.#kept.size % 4 !== 3 && keep(`entry/${channel.name}/${key}`, entry)',
   },
   {
     name: 'names that do not exist any more count as entries',

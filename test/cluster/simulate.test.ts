@@ -21,7 +21,10 @@ test.each([...first(10, 8), ...first(10, 2), ...first(10, 3), restartThenSnapsho
   },
 )
 
-test.each([1, 2, 3, 4, 5, 6])('invariants 1, 5, 9 and 10 hold in the random history %i of several sites', async (seed) => {
+/** A line goes out soon after an outage of another one, which must not count as slow any more. */
+const afterAnOutage = 654
+
+test.each([1, 2, 3, 4, 5, 6, afterAnOutage])('invariants 1, 5, 9 and 10 hold in the random history %i of several sites', async (seed) => {
   await simulateSites(seed).catch((cause: Error) => {
     throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --sites --verbose`, { cause })
   })

@@ -52,7 +52,9 @@ export class Link {
   acked(roundTripMs: number, now: number): void {
     this.#ackCount += 1
     this.isNear ||= roundTripMs < limits.nearMs
-    this.#samples = [roundTripMs, ...this.#samples.slice(0, samplesMax - 1)]
+    // A quick ack shows that the queue is empty, and that the slow ones before it waited for the end of an outage or a transfer.
+    const isSlow = limits.silenceMs(roundTripMs) > limits.silenceMs(0)
+    this.#samples = [roundTripMs, ...this.#samples.slice(0, isSlow ? samplesMax - 1 : 0)]
     ;[this.dataAt, this.ackAt, this.#pingedAt] = [now, now, undefined]
     if (this.#ackCount < pings.deciding) this.#pingDueAt = now
   }
