@@ -197,8 +197,8 @@ const faults: readonly Fault[] = [
   {
     name: 'a far server gets no more time than a near one',
     invariant: 10,
-    find: 'if (link?.isFar === false || peer === this.self) return 0',
-    replace: 'if (!isConnected) return 0',
+    find: 'return ms === 0 ? 0 : this.silenceMs(ms)',
+    replace: 'return 0',
     needsSites: true,
   },
   {
