@@ -2,7 +2,6 @@
 import { beforeEach } from 'vitest'
 
 beforeEach(({ task, onTestFailed }) => {
-  const folder = task.file.name.split('/')[1]!
-  const script = { live: 'run test:live', pbx: 'run test:asterisk' }[folder] ?? 'test'
+  const script = { long: 'run test:long', live: 'run test:live', asterisk: 'run test:asterisk' }[task.file.projectName ?? ''] ?? 'test'
   onTestFailed(() => void process.stderr.write(`Repeat it with: npm ${script} -- -t '${task.name}'\n`))
 })

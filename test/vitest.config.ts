@@ -4,8 +4,8 @@ import { defineConfig, type ViteUserConfig } from 'vitest/config'
 const source = join(import.meta.dirname, '..', 'src')
 /** Tests in virtual time. */
 const virtual = ['test/cluster/**/*.test.ts', 'test/examples/**/*.test.ts']
-/** Tests in virtual time that take minutes. */
-const long = ['test/long/**/*.test.ts']
+/** Tests in virtual time with many servers, many keys or random histories. */
+const long = ['test/long/**/*.test.ts', 'test/cluster/**/{simulate,silent-servers,sites,lasting}.test.ts']
 /** Tests that start other processes, or need the rights of root. */
 const live = ['test/live/**/*.test.ts']
 /** Tests that unpack a Debian system with a real Asterisk once, and start servers from it. */
@@ -21,7 +21,7 @@ const config: ViteUserConfig = defineConfig({
     expect: { poll: { timeout: 60_000 } },
     maxWorkers: 2,
     projects: [
-      { extends: true, test: { name: 'virtual', include: virtual } },
+      { extends: true, test: { name: 'virtual', include: virtual, exclude: long } },
       { extends: true, test: { name: 'long', include: long } },
       { extends: true, test: { name: 'local', include: ['test/**/*.test.ts'], exclude: [...virtual, ...long, ...live, ...pbx] } },
       // Real processes share two small cores, so one file runs after the other.

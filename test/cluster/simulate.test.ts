@@ -11,8 +11,8 @@ const restartThenSnapshot = [968, 8] as const
 /** A server whose clock was ahead and the copy of its disk start with one incarnation. */
 const equalTwins = [290, 3] as const
 
-// `../long` has more of 8 servers. Most clusters have two or three servers. There, no other server makes up for a fault.
-test.each([...first(10, 8), ...first(10, 2), ...first(10, 3), restartThenSnapshot, equalTwins])(
+// Most clusters have two or three servers. There, no other server makes up for a fault.
+test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), restartThenSnapshot, equalTwins])(
   'invariants 1 to 10 hold in the random history %i of %i servers',
   async (seed, size) => {
     await simulate(seed, { size }).catch((cause: Error) => {
