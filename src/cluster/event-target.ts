@@ -58,6 +58,11 @@ export class TypedEventTarget<Events extends object> {
     onAbort(signal, removed.signal, () => this.#remove(name, (other) => other === registration))
   }
 
+  /** @internal */
+  protected hasListeners(name: keyof Events): boolean {
+    return (this.#registrations.get(name)?.length ?? 0) > 0
+  }
+
   /** @internal An error in a listener ends the process, as with each uncaught error, but the other listeners are called first. */
   protected emit<Name extends keyof Events & string>(name: Name, detail: Events[Name]): void {
     for (const registration of this.#registrations.get(name) ?? []) {

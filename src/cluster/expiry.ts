@@ -32,9 +32,9 @@ export class Expiries {
 
   /** Calls `end` once, unless the key gets another lifetime before. An empty lifetime has no end. */
   watch(channel: string, key: string, { ttlMs, signal }: Lifetime = {}, end?: () => void): void {
-    const name = `${channel}/${key}`
-    this.#cancels.get(name)?.()
+    if (this.#cancels.size > 0) this.#cancels.get(`${channel}/${key}`)?.()
     if (ttlMs === undefined && signal === undefined) return
+    const name = `${channel}/${key}`
     const finish = (): void => {
       cancel()
       end?.()

@@ -91,7 +91,7 @@ export class Inspector {
     for (const member of this.#members()) {
       if (server === undefined ? !member.feed.isActive : !isNamed(member, server)) continue
       for (const found of member.feed.keys()) {
-        const [channel, key = ''] = found ?? []
+        const { channel, key = '' } = found ?? {}
         const entry = channel === state.channel.name && matches(key) ? this.#entry(member, state, key) : undefined
         if (entry !== undefined) yield entry
       }

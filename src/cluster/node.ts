@@ -23,7 +23,7 @@ import { Dialler } from './membership/dialler.ts'
 import { hasEnded, type FailureDetector, type MemberStatus } from './membership/failure-detector.ts'
 import { Memberlist } from './membership/memberlist.ts'
 import { AntiEntropy } from './replication/anti-entropy.ts'
-import { hasRoom } from './replication/entry-limit.ts'
+import { hasRoom, isFarFromFull } from './replication/entry-limit.ts'
 import { handOver } from './replication/hand-over.ts'
 import { keysOnlyOf, tidyUnset } from './replication/lasting.ts'
 import { describeSite } from './membership/sites.ts'
@@ -131,7 +131,8 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   #alarms = new Map<string, Alarm>()
   #isStandby = false
   #facts = (): Readonly<Record<string, string>> => ({})
-  /** Events that are being delivered. */
+  /** Events that listeners have caused, which wait for the present one. */
+  #isEmitting = false
   readonly #events: (readonly [name: keyof NodeEvents, detail: any])[] = []
   /** The last start or stop, while it is under way. */
   #turn: Promise<void> | undefined
@@ -239,26 +240,29 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     reference: Reference,
     key: string,
     value: ValueOf<Reference>,
-    { kept = true, time, ...lifetime }: SetOptions = {},
+    options: SetOptions = {},
   ): Promise<void> {
-    const { memberlist, replica, store, inspector } = this.#active
+    const { replica, store } = this.#active
+    const { kept = true, time, signal } = options
     const { channel } = this.#published(reference)
     const fault = keyFaultOf(channel, key)
     if (fault !== undefined) throw invalid(`"${key.slice(0, 40)}" is not a key of ${channel.name}: ${fault}`)
     const published = publishable(channel, value)
-    const expiry = expiryOf(lifetime, this.#settings.clock)
-    if (lifetime.signal?.aborted === true) throw aborted(lifetime.signal)
-    const isKnownName = replica.states.get(channel.name)?.newest(key) !== undefined
-    if (
-      replica.own.get(channel.name, key) === undefined &&
-      !hasRoom(memberlist.self, memberlist.live(), this.#settings.entriesMax, isKnownName)
-    ) {
-      inspector.refusedName ??= key
-      throw new LampfieldError('limit-reached', `this server cannot add ${key}: the cluster has too many entries (entries_max)`)
-    }
+    const expiry = expiryOf(options, this.#settings.clock)
+    if (signal?.aborted === true) throw aborted(signal)
+    this.#demandRoom(channel, key)
     const entry: Stored = [published, time ?? Math.max(this.#settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)]
-    this.#write(channel, key, entry, lifetime)
-    await store.keepEntry(channel, key, kept ? entry : undefined, expiry)
+    this.#write(channel, key, entry, options)
+    if (store.keeps(channel, key)) await store.keepEntry(channel, key, kept ? entry : undefined, expiry)
+  }
+
+  #demandRoom(channel: AnyChannel, key: string): void {
+    const { memberlist, replica, inspector } = this.#active
+    const { entriesMax } = this.#settings
+    if (isFarFromFull(memberlist.all(), entriesMax) || replica.own.get(channel.name, key) !== undefined) return
+    if (hasRoom(memberlist.self, memberlist.live(), entriesMax, replica.states.get(channel.name)?.newest(key) !== undefined)) return
+    inspector.refusedName ??= key
+    throw new LampfieldError('limit-reached', `this server cannot add ${key}: the cluster has too many entries (entries_max)`)
   }
 
   /** Withdraws this node's value of a key, and the value of all nodes if it is a lasting key. Returns whether there was one. */
@@ -552,15 +556,22 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
 
   /** A listener can cause the next event. Everyone sees it after the present one. */
   protected override emit<Name extends keyof NodeEvents>(name: Name, detail: NodeEvents[Name]): void {
-    this.#events.push([name, detail])
-    if (this.#events.length > 1) return
-    for (const [next, what] of this.#events) {
-      // Long work can go on for a moment after the node has stopped.
-      if (this.#running === undefined) continue
-      super.emit(next, what)
-      if (next === 'change') for (const [watch, isWatched] of this.#watches) if (isWatched(what)) watch.push(what)
+    if (this.#isEmitting) return void this.#events.push([name, detail])
+    this.#isEmitting = true
+    this.#deliver(name, detail)
+    if (this.#events.length > 0) {
+      for (const [next, what] of this.#events) this.#deliver(next, what)
+      this.#events.length = 0
     }
-    this.#events.length = 0
+    this.#isEmitting = false
+  }
+
+  #deliver(name: keyof NodeEvents, detail: any): void {
+    // Long work can go on for a moment after the node has stopped.
+    if (this.#running === undefined) return
+    super.emit(name, detail)
+    if (name === 'change' && this.#watches.size > 0)
+      for (const [watch, isWatched] of this.#watches) if (isWatched(detail)) watch.push(detail)
   }
 
   get #active(): Running {
@@ -605,7 +616,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
       entriesMax,
       channels: [...channels.values()].map(({ channel }) => channel),
       onEntry: (channel, key, entity, entry) => {
-        if (channels.get(channel)!.subscribe)
+        if (this.hasListeners('entry') && channels.get(channel)!.subscribe)
           this.emit('entry', { channel, key, entity, value: copyOf(entry?.value), time: entry?.time ?? clock.wallMs() })
       },
       onChange: (channel, key, before, after, by) => {

@@ -3,49 +3,47 @@
  * own. It also answers why a lamp was red some time ago.
  */
 import type { Clock } from '../cluster/environment.ts'
+import type { NodeEvent } from '../cluster/event-target.ts'
 import type { Node } from '../cluster/node.ts'
 import type { NodeEvents } from '../cluster/views.ts'
+import { EventRing, type KeptEvent } from './event-ring.ts'
 import type { EventType, History as HistoryView, StreamedEvent } from './schemas.ts'
 
 /**
- * Some 30 MB. A change of a lamp makes two events, so this is the last hour of a cluster in which 28 lamps change each second. Quieter clusters
+ * Some 15 MB. A change of a lamp makes two events, so this is the last hour of a cluster in which 28 lamps change each second. Quieter clusters
  * have a longer history.
  */
 const keptEvents = 200_000
 
-type EventOf<Type extends EventType> = Type extends EventType
-  ? { readonly type: Type; readonly number: number; readonly timeMs: number; readonly detail: NodeEvents[Type] }
-  : never
-
-/** An event of the node with its number, which grows by one. */
-export type KeptEvent = EventOf<EventType>
-
 export class History {
   readonly clock: Clock
-  readonly #events: KeptEvent[] = []
+  readonly #events = new EventRing(keptEvents)
   readonly #names = new Map<string, string>()
   readonly #waiting = new Set<() => void>()
   readonly #closing = new AbortController()
-  #completeSinceMs: number
-  /** The number of the latest event. */
-  last = 0
+  readonly #startedMs: number
 
   constructor(node: Node, clock: Clock) {
     this.clock = clock
-    this.#completeSinceMs = clock.wallMs()
+    this.#startedMs = clock.wallMs()
     for (const { entity, name } of node.members()) this.#names.set(entity, name)
-    const { signal } = this.#closing
-    node.addEventListener('entry', ({ detail }) => this.#keep('entry', detail), { signal })
-    node.addEventListener('change', ({ detail }) => this.#keep('change', detail), { signal })
-    node.addEventListener('alarm', ({ detail }) => this.#keep('alarm', detail), { signal })
-    node.addEventListener(
-      'member',
-      ({ detail }) => {
-        this.#names.set(detail.entity, detail.name)
-        this.#keep('member', detail)
-      },
-      { signal },
-    )
+    const [events, { signal }] = [this.#events, this.#closing]
+    node.addEventListener('member', ({ detail }) => void this.#names.set(detail.entity, detail.name), { signal })
+    const keep = <Type extends EventType>(type: Type, add: (detail: NodeEvents[Type], timeMs: number) => void): void => {
+      const listener = ({ detail }: NodeEvent<NodeEvents[Type]>): void => {
+        add(detail, clock.wallMs())
+        if (this.#waiting.size > 0) this.wake()
+      }
+      node.addEventListener(type, listener, { signal })
+    }
+    keep('entry', (detail, timeMs) => events.addEntry(detail, timeMs))
+    keep('change', (detail, timeMs) => events.addChange(detail, timeMs))
+    for (const type of ['member', 'alarm'] as const) keep(type, (detail, timeMs) => events.addOther(type, detail, timeMs))
+  }
+
+  /** The number of the latest event. */
+  get last(): number {
+    return this.#events.last
   }
 
   /** Aborted when the node stops: no event follows. */
@@ -60,15 +58,17 @@ export class History {
 
   /** At most `count` events that follow a number. Undefined if some of them are no longer known, or if the number was never given. */
   after(number: number, count: number): KeptEvent[] | undefined {
-    const from = this.#events.length - (this.last - number)
-    return from < 0 || number > this.last ? undefined : this.#events.slice(from, from + count)
+    const { first, last } = this.#events
+    if (number + 1 < first || number > last) return undefined
+    return Array.from({ length: Math.min(count, last - number) }, (_, index) => this.#events.get(number + 1 + index))
   }
 
   /** The last `count` events that are wanted, the oldest first. */
   latest(count: number, isWanted: (event: KeptEvent) => boolean): KeptEvent[] {
     const found: KeptEvent[] = []
-    for (let at = this.#events.length - 1; at >= 0 && found.length < count; at -= 1) {
-      if (isWanted(this.#events[at]!)) found.push(this.#events[at]!)
+    for (let number = this.last; number >= this.#events.first && found.length < count; number -= 1) {
+      const event = this.#events.get(number)
+      if (isWanted(event)) found.push(event)
     }
     return found.reverse()
   }
@@ -93,13 +93,10 @@ export class History {
 
   /** What the servers reported for a key, and how its cluster state changed. */
   of(channel: string, key: string, sinceMs = 0): HistoryView {
-    const events = this.#events
-      .filter(
-        ({ type, detail, timeMs }) =>
-          (type === 'entry' || type === 'change') && detail.key === key && detail.channel === channel && timeMs >= sinceMs,
-      )
+    const events = [...this.#events.of(channel, key)]
+      .filter(({ timeMs }) => timeMs >= sinceMs)
       .map((event) => this.view(event) as HistoryView['events'][number])
-    return { channel, key, since: isoTime(Math.max(sinceMs, this.#completeSinceMs)), events }
+    return { channel, key, since: isoTime(Math.max(sinceMs, this.#startedMs, this.#events.lostMs)), events }
   }
 
   /** The name of a server, also when it has left. */
@@ -120,17 +117,6 @@ export class History {
       case 'alarm':
         return { type, timestamp, ...detail }
     }
-  }
-
-  #keep<Type extends EventType>(type: Type, detail: NodeEvents[Type]): void {
-    this.last += 1
-    this.#events.push({ type, number: this.last, timeMs: this.clock.wallMs(), detail } as KeptEvent)
-    // Removing many at once is cheaper than removing one each time.
-    if (this.#events.length > keptEvents) {
-      const removed = this.#events.splice(0, keptEvents / 10)
-      this.#completeSinceMs = removed.at(-1)!.timeMs
-    }
-    this.wake()
   }
 }
 

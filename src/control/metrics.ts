@@ -1,8 +1,7 @@
 /** Metrics for Prometheus, with the meaning of each. */
-import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client'
-import type { Node } from '../cluster/node.ts'
+import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
 import type { MemberView } from '../cluster/views.ts'
-import type { History } from './history.ts'
+import { Delays } from './delays.ts'
 import type { App, Sources } from './routes.ts'
 
 /** A more precise measurement of the event loop would wake an idle process more often. */
@@ -37,10 +36,6 @@ const gauges: Readonly<Record<string, string>> = {
   event_streams: 'Open streams of server-sent events.',
 }
 
-const delaySeconds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
-/** A server is dead before a change is on its way for so long. What arrives later is a copy of an older value. */
-const delayMaxMs = 60_000
-
 type Row = readonly [labels: Readonly<Record<string, string>>, value: number]
 
 /**
@@ -50,7 +45,7 @@ type Row = readonly [labels: Readonly<Record<string, string>>, value: number]
 export function metricsRoute(app: App, { node, history, program, stats }: Sources): void {
   const lasting = new Registry()
   collectDefaultMetrics({ register: lasting, eventLoopMonitoringPrecision })
-  measureDelays(node, history, lasting)
+  const delays = new Delays(node, history)
   app.get('/metrics', { schema: { operationId: 'getMetrics', summary: 'Metrics for Prometheus' } }, async (_request, reply) => {
     const registry = new Registry()
     const add = (name: string, help: string, rows: readonly Row[]): void => {
@@ -94,35 +89,6 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
     addEach('member_round_trip_seconds', 'The time of a question and its answer.', ({ roundTripMs = Number.NaN }) => roundTripMs / 1000)
     // The library for the process calls some gauges totals. Prometheus accepts this only where the type is open.
     const ofProcess = (await lasting.metrics()).replaceAll(/^(# TYPE \w+_total) gauge$/gm, '$1 untyped')
-    return reply.type(registry.contentType).send(`${await registry.metrics()}\n${ofProcess}`)
+    return reply.type(registry.contentType).send(`${await registry.metrics()}\n${ofProcess}\n${delays.text()}`)
   })
-}
-
-/** How long changes of each other server take to arrive here. */
-function measureDelays(node: Node, history: History, registry: Registry): void {
-  const delays = new Histogram({
-    name: 'lampfield_change_seconds',
-    help: 'From a change on another server to its arrival here, by the clocks of both.',
-    labelNames: ['member', 'entity'],
-    buckets: delaySeconds,
-    registers: [registry],
-  })
-  const { clock, closing: signal } = history
-  const startedAt = clock.wallMs()
-  /** What a server reports when it joins or is back can be old. */
-  const backSince = new Map<string, number>()
-  node.addEventListener(
-    'member',
-    ({ detail: { entity, from, to } }) => void (to === 'alive' && from !== 'suspect' && backSince.set(entity, clock.wallMs())),
-    { signal },
-  )
-  node.addEventListener(
-    'entry',
-    ({ detail: { entity, value, time } }) => {
-      const delayMs = clock.wallMs() - time
-      if (value === undefined || entity === node.entity || time < (backSince.get(entity) ?? startedAt) || delayMs > delayMaxMs) return
-      delays.observe({ member: history.nameOf(entity), entity }, Math.max(0, delayMs) / 1000)
-    },
-    { signal },
-  )
 }

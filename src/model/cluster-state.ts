@@ -34,10 +34,13 @@ interface Cell {
   publishers: readonly Publisher[]
   value: unknown
   /** The same value as snapshots have it. */
-  frozen?: unknown
+  frozen: unknown
   /** Of a lasting key: the newest entry that was ever seen. */
-  newest?: Entry
+  newest: Entry | undefined
 }
+
+const none: readonly Publisher[] = []
+const newCell = (): Cell => ({ publishers: none, value: undefined, frozen: undefined, newest: undefined })
 
 export class ClusterState {
   readonly #cells = new Map<string, Cell>()
@@ -71,7 +74,7 @@ export class ClusterState {
 
   /** The newest entry of a lasting key. */
   newest(key: string): Entry | undefined {
-    return this.#cells.get(key)?.newest
+    return this.#lasting.get(key)?.newest
   }
 
   /** The newest entries of lasting keys that no active publisher has. */
@@ -111,23 +114,23 @@ export class ClusterState {
     return (cell.frozen ??= frozen(copyOf(cell.value)))
   }
 
-  /** Computes a key again after some publishers changed. Publishers that change together must be given together. */
+  /** Computes a key again after some publishers changed. Publishers that change together must be given together, in a list that never changes. */
   refresh(key: string, changed: readonly Publisher[]): void {
     const known = this.#cells.get(key)
     if (known === undefined && keyFaultOf(this.channel, key) !== undefined) return
-    const cell = known ?? { publishers: [], value: undefined }
-    const before = cell.publishers
-    const candidates = changed.every((publisher) => before.includes(publisher)) ? before : [...new Set([...before, ...changed])]
+    const cell = known ?? newCell()
+    const { publishers: before, value } = cell
+    const candidates = union(before, changed)
     const entries: Entry[] = []
-    const publishers = candidates.filter((publisher) => {
+    let publishers = candidates
+    for (const publisher of candidates) {
       const entry = this.#entryOf(publisher, key)
-      if (entry !== undefined) entries.push(entry)
-      return entry !== undefined
-    })
+      if (entry === undefined) publishers = publishers.filter((other) => other !== publisher)
+      else entries.push(entry)
+    }
     if (entries.length === 0 && before.length === 0) return
     if (entries.length > 1) entries.sort(byEntity)
-    if (publishers.length !== before.length || candidates !== before) cell.publishers = publishers
-    const { value } = cell
+    cell.publishers = publishers
     const isNews = this.#compute(key, cell, entries)
 
     for (const publisher of candidates) {
@@ -139,17 +142,17 @@ export class ClusterState {
         this.handlers.onEntry(this.channel.name, key, entity, entry?.value === null ? undefined : entry)
     }
     if (isNews) this.handlers.onNewest(this.channel.name, key)
-    this.#report(key, value, cell.value, changed[0]!.entity)
+    this.#report(key, cell, value, changed[0]!.entity)
   }
 
   /** Adds an entry of a lasting key whose publisher can have ended. Returns whether it is newer than the known one. */
   remember(key: string, entry: Entry): boolean {
     if (!isLasting(this.channel, key) || keyFaultOf(this.channel, key) !== undefined || !this.#isValid(key, entry.entity, entry.value))
       return false
-    const cell = this.#cells.get(key) ?? { publishers: [], value: undefined }
+    const cell = this.#cells.get(key) ?? newCell()
     const { value } = cell
     const isNews = this.#compute(key, cell, [entry])
-    this.#report(key, value, cell.value, entry.entity)
+    this.#report(key, cell, value, entry.entity)
     return isNews
   }
 
@@ -183,22 +186,28 @@ export class ClusterState {
     return true
   }
 
-  #report(key: string, before: unknown, after: unknown, by: EntityId): void {
-    if (isSame(before, after)) return
-    this.#snapshot = undefined
-    delete this.#cells.get(key)?.frozen
-    this.handlers.onChange(this.channel.name, key, before, after, by)
+  #report(key: string, cell: Cell, before: unknown, by: EntityId): void {
+    if (isSame(before, cell.value)) return
+    this.#snapshot = cell.frozen = undefined
+    this.handlers.onChange(this.channel.name, key, before, cell.value, by)
   }
 
   /** Undefined when the publisher has no valid entry. An invalid one counts nowhere, because all nodes apply the same checks. */
   #entryOf(publisher: Publisher, key: string): Entry | undefined {
-    const [value, time = 0] = (publisher.isActive && publisher.get(this.channel.name, key)) || []
-    return this.#isValid(key, publisher.entity, value) ? { entity: publisher.entity, value, time } : undefined
+    const { entity } = publisher
+    const stored = publisher.isActive ? publisher.get(this.channel.name, key) : undefined
+    return this.#isValid(key, entity, stored?.[0]) ? { entity, value: stored![0], time: stored![1] } : undefined
   }
 
   #isValid(key: string, entity: EntityId, value: unknown): boolean {
     return (value === null && isLasting(this.channel, key)) || this.refusals.accepts(key, entity, value)
   }
+}
+
+/** One of the two lists where it can be. Most keys have one publisher, and a list for each would take a quarter of their memory. */
+function union(a: readonly Publisher[], b: readonly Publisher[]): readonly Publisher[] {
+  if (a === b || (a.length === 0 && b.length === 1)) return b
+  return b.every((publisher) => a.includes(publisher)) ? a : [...new Set([...a, ...b])]
 }
 
 /** All nodes reduce the entries in the same order. */

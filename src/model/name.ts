@@ -4,6 +4,8 @@ const nameMaxBytes = 512
 /** States what is wrong with the name of a device, mailbox or other key, or returns undefined. */
 export function nameFault(name: unknown, maxBytes: number = nameMaxBytes): string | undefined {
   if (typeof name !== 'string' || name === '') return 'a name must not be empty'
+  // Nearly all names are plain ASCII.
+  if (name.length <= maxBytes && /^[ -~]+$/.test(name)) return undefined
   if (name.length > maxBytes || Buffer.byteLength(name) > maxBytes) return `a name has at most ${maxBytes} bytes`
   // Control characters and line separators could forge lines in a listing or a log.
   if (/[\p{Cc}\u2028\u2029]/u.test(name)) return 'a name must not contain control characters'
@@ -13,6 +15,7 @@ export function nameFault(name: unknown, maxBytes: number = nameMaxBytes): strin
 /** A test for names that match one of the patterns. `*` stands for any text; case matters, as in Asterisk. */
 export function matcher(...patterns: readonly string[]): (name: string) => boolean {
   if (patterns.includes('*')) return () => true
+  if (patterns.length === 0) return () => false
   const parts = patterns.map((pattern) => pattern.split('*'))
   return (name) => parts.some((pieces) => matches(name, pieces))
 }

@@ -40,9 +40,15 @@ export class Refusals {
   reduce(key: string, entries: readonly Entry[]): unknown {
     if (this.#byReducer.size > 0) this.#byReducer.delete(key)
     if (!isSome(entries)) return undefined
+    try {
+      return reducerOf(this.channel, key).reduce(entries)
+    } catch (error) {
+      return this.#reduceUsable(key, entries, messageOf(error))
+    }
+  }
+
+  #reduceUsable(key: string, entries: readonly Entry[], error: string): unknown {
     const reduce = (some: Entries<unknown>): Attempt => attempt(() => reducerOf(this.channel, key).reduce(some))
-    const { result, error } = reduce(entries)
-    if (error === undefined) return result
     const usable = entries.filter((entry) => reduce([entry]).error === undefined)
     const rest = isSome(usable) ? reduce(usable) : {}
     const refused = rest.error === undefined ? entries.filter((entry) => !usable.includes(entry)) : entries

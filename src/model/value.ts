@@ -10,6 +10,8 @@ const valueMaxLength = 4096
  * `invalid-argument` or `limit-reached`.
  */
 export function publishable(channel: AnyChannel, value: unknown): unknown {
+  // A character takes at most six as JSON.
+  if (typeof value === 'string' && 6 * value.length + 2 <= valueMaxLength && refusalOf(channel, value) === undefined) return value
   const fault = jsonFault(value, [])
   if (fault !== undefined) throw invalid(`a value of ${channel.name} must be JSON, but value${fault.path.slice(0, 100)} is ${fault.what}`)
   const text = JSON.stringify(value)

@@ -35,7 +35,7 @@ export async function forge(attacker: VirtualServer, victim: VirtualServer, devi
     head = message
     for (const update of message.updates) segment.apply(update)
   }
-  const update = segment.write([['device_state', device, JSON.stringify(['UNKNOWN', Date.UTC(2040)])]])
+  const update = segment.write([{ channel: 'device_state', key: device, text: JSON.stringify(['UNKNOWN', Date.UTC(2040)]) }])
   const { heartbeat, length } = head
   const hash = chain(emptyHash, segment.hash)
   network.publish(Message.encode({ ...head, heartbeat: heartbeat + 1, length: length + 1, hash, first: length, updates: [update] }))

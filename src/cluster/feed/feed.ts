@@ -8,16 +8,15 @@ import type { Publisher } from '../../model/cluster-state.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import type { Identity } from '../network/identity.ts'
 import { Head, type Message } from './messages.ts'
+import { backlogMax, fill, hasRoom, Outbox } from './outbox.ts'
 import { chain, deleted, emptyHash, Segment, type Change, type Key, type Stored } from './segment.ts'
 
 /** The key of a node's description in its own feed. It is not an entry of a channel. */
-export const descriptionKey: Key = ['$node', 'description']
+export const descriptionKey = ['$node', 'description'] as const
 
 type SignedHead = Omit<Message, 'first' | 'updates'>
 const unsigned = new Uint8Array()
 
-/** With more overwritten values or missing updates than this waiting, only the last value of each key is reported. */
-const backlogMax = 64
 /**
  * A commit writes so many changes at most, and stops after so many characters of text. The next commit writes the others, so that no step takes
  * long and no update is large. A value has up to 4096 characters, which take up to 12 kB.
@@ -35,6 +34,8 @@ export abstract class Feed implements Publisher {
   entity: EntityId = ''
   /** The newest one that covers all updates here. */
   head: SignedHead | undefined
+  /** A list of only this feed, which all keys share that no other feed has. */
+  readonly alone: readonly Feed[] = [this]
   protected current = new Segment(0)
   /** The segment that is being compacted. */
   protected old: Segment | undefined
@@ -60,7 +61,7 @@ export abstract class Feed implements Publisher {
    */
   *keys(): Generator<Key | undefined> {
     const { old, current } = this
-    for (const key of old?.keys() ?? []) yield current.textOf(...key) === undefined ? key : undefined
+    for (const key of old?.keys() ?? []) yield current.textOf(key.channel, key.key) === undefined ? key : undefined
     yield* current.keys()
   }
 
@@ -110,50 +111,40 @@ interface HeadOptions extends Pick<Head, 'nextMs' | 'connections' | 'suspects' |
 export class OwnFeed extends Feed {
   /** Keys that still have to be copied from the old segment. */
   #uncopied: Iterator<Key> | undefined
-  /** Changes since the last commit, by transaction. No transaction has a key twice, so that readers see every value. */
-  #transactions: Map<string, Change>[] = []
-  /** The last one of these changes for each key. */
-  readonly #uncommitted = new Map<string, Change>()
-  #overwrittenCount = 0
-  /** The number of live entries of each channel. */
+  readonly #outbox = new Outbox()
+  /** The number of live entries of each channel, and of all. */
   readonly entryCounts = new Map<string, number>()
+  entryCount = 0
 
   constructor(readonly identity: Identity) {
     super(identity.peerId)
   }
 
-  get entryCount(): number {
-    return [...this.entryCounts.values()].reduce((sum, count) => sum + count, 0)
-  }
-
   get hasChanges(): boolean {
-    return this.#transactions.length > 0
+    return !this.#outbox.isEmpty
   }
 
   override get(channel: string, key: string): Stored | undefined {
-    const change = this.#uncommitted.get(idOf(channel, key))
-    return change === undefined ? super.get(channel, key) : readEntry(change[2])
+    return readEntry(this.#newestText(channel, key))
   }
 
   override *keys(): Generator<Key | undefined> {
-    const uncommitted = [...this.#uncommitted.values()]
-    for (const [channel, key, text] of uncommitted) if (text !== deleted) yield [channel, key]
-    for (const key of super.keys()) yield key !== undefined && this.#uncommitted.has(idOf(...key)) ? undefined : key
+    yield* this.#outbox.keys()
+    for (const key of super.keys()) yield key !== undefined && this.#outbox.textOf(key.channel, key.key) !== undefined ? undefined : key
   }
 
   /** The change is visible here at once and to other nodes after the next commit. */
   set(channel: string, key: string, entry: Stored | undefined): void {
-    const [id, change] = [idOf(channel, key), [channel, key, entry === undefined ? deleted : JSON.stringify(entry)] as const]
-    const before = this.#uncommitted.get(id)
-    const hadEntry = Boolean(before === undefined ? this.textOf(channel, key) : before[2])
-    const added = Number(entry !== undefined) - Number(hadEntry)
-    if (added !== 0 && channel !== descriptionKey[0]) this.entryCounts.set(channel, (this.entryCounts.get(channel) ?? 0) + added)
-    if (before !== undefined) this.#overwrittenCount += 1
-    this.#uncommitted.set(id, change)
-    const last = this.#transactions.at(-1)
-    if (this.#overwrittenCount > backlogMax) this.#transactions = [this.#uncommitted]
-    else if (last === undefined || last.has(id)) this.#transactions.push(new Map([[id, change]]))
-    else last.set(id, change)
+    const added = Number(entry !== undefined) - Number(Boolean(this.#newestText(channel, key)))
+    if (added !== 0 && channel !== descriptionKey[0]) {
+      this.entryCounts.set(channel, (this.entryCounts.get(channel) ?? 0) + added)
+      this.entryCount += added
+    }
+    this.#outbox.add(channel, key, entry === undefined ? deleted : JSON.stringify(entry))
+  }
+
+  #newestText(channel: string, key: string): string | undefined {
+    return this.#outbox.textOf(channel, key) ?? this.textOf(channel, key)
   }
 
   /**
@@ -163,7 +154,7 @@ export class OwnFeed extends Feed {
   continueAfter(heartbeat: number, length: number): void {
     if (this.head !== undefined) this.head = { ...this.head, heartbeat: Math.max(this.head.heartbeat, heartbeat) }
     if (length <= this.length) return
-    const entries = [...super.keys()].flatMap((key) => (key === undefined ? [] : [[...key, this.textOf(...key)!] as const]))
+    const entries = [...super.keys()].flatMap((key) => (key === undefined ? [] : { ...key, text: this.textOf(key.channel, key.key)! }))
     ;[this.old, this.#uncopied, this.current] = [undefined, undefined, new Segment(length + 1)]
     for (let first = 0; first < entries.length; first += copiesPerCommit.busy)
       this.current.write(entries.slice(first, first + copiesPerCommit.busy))
@@ -173,7 +164,7 @@ export class OwnFeed extends Feed {
   commit(about: Partial<HeadOptions> = {}): Message {
     const first = this.length
     const updates: Uint8Array[] = []
-    const changes = this.#takeChanges()
+    const changes = this.#outbox.take({ ...commitMax })
     if (changes.length > 0 && this.old === undefined && this.current.needsCompaction) {
       ;[this.old, this.current] = [this.current, new Segment(this.length)]
       this.#uncopied = this.old.keys()
@@ -208,40 +199,20 @@ export class OwnFeed extends Feed {
     return { ...this.head, first: length, updates: [] }
   }
 
-  /** Takes up to `commitMax` waiting changes, in their order. */
-  #takeChanges(): Change[][] {
-    const taken: Change[][] = []
-    let left = { ...commitMax }
-    for (let [transaction] = this.#transactions; transaction !== undefined && hasRoom(left); [transaction] = this.#transactions) {
-      const changes: Change[] = []
-      for (const [id, change] of transaction) {
-        if (!hasRoom(left)) break
-        left = { changes: left.changes - 1, characters: left.characters - sizeOf(change) }
-        changes.push(change)
-        transaction.delete(id)
-        if (this.#uncommitted.get(id) === change) this.#uncommitted.delete(id)
-      }
-      taken.push(changes)
-      if (transaction.size === 0) this.#transactions.shift()
-    }
-    if (this.#transactions.length === 0) this.#overwrittenCount = 0
-    return taken
-  }
-
   /** Takes up to `count` entries out of the old segment, and drops the segment after the last one. */
   #takeCopies(count: number): Change[] {
     const copies: Change[] = []
-    for (let left = { changes: count, characters: commitMax.characters }; this.old !== undefined && hasRoom(left); left.changes -= 1) {
+    const room = { ...commitMax, changes: count }
+    while (this.old !== undefined && hasRoom(room)) {
       const next = this.#uncopied!.next()
       if (next.done === true) {
         ;[this.old, this.#uncopied] = [undefined, undefined]
         break
       }
-      const [channel, key] = next.value
-      if (this.current.textOf(channel, key) !== undefined) continue
-      const copy = [channel, key, this.old.textOf(channel, key)!] as const
-      left.characters -= sizeOf(copy)
-      copies.push(copy)
+      const { channel, key } = next.value
+      const copy = { channel, key, text: this.old.textOf(channel, key)! }
+      fill(room, copy)
+      if (this.current.textOf(channel, key) === undefined) copies.push(copy)
     }
     return copies
   }
@@ -299,14 +270,15 @@ export class FeedCopy extends Feed {
       if (keys === undefined) return false
       // The author copies entries during a compaction, which changes nothing. A key that returns to its old text does.
       const { old, current } = this
-      const news = old !== undefined && areNew ? keys.filter((key) => old.textOf(...key) !== current.textOf(...key)) : keys
-      if (isHistory) for (const key of news) changed.set(idOf(...key), key)
+      const news =
+        old !== undefined && areNew ? keys.filter(({ channel, key }) => old.textOf(channel, key) !== current.textOf(channel, key)) : keys
+      if (isHistory) for (const key of news) changed.set(idOf(key), key)
       yield isHistory ? [] : news
     }
     if (head.start === head.oldStart) this.old = undefined
     this.head = head
     for (const key of changed.values()) yield [key]
-    for (const key of unproven) if (key !== undefined && this.textOf(...key) === undefined) yield [key]
+    for (const key of unproven) if (key !== undefined && this.textOf(key.channel, key.key) === undefined) yield [key]
     return true
   }
 
@@ -314,7 +286,7 @@ export class FeedCopy extends Feed {
   *#replace(head: SignedHead, current: Segment, added: readonly Uint8Array[]): Steps<boolean> {
     const before = new Map<string, { key: Key; text: string | undefined }>()
     for (const key of this.keys()) {
-      if (key !== undefined) before.set(idOf(...key), { key, text: this.textOf(...key) })
+      if (key !== undefined) before.set(idOf(key), { key, text: this.textOf(key.channel, key.key) })
       yield
     }
     let old: Segment | undefined
@@ -325,17 +297,14 @@ export class FeedCopy extends Feed {
     }
     ;[this.head, this.old, this.current] = [head, head.start === head.oldStart ? undefined : old, current]
     for (const key of this.keys()) {
-      const known = key === undefined ? undefined : before.get(idOf(...key))
-      if (key !== undefined) before.delete(idOf(...key))
-      yield key === undefined || known?.text === this.textOf(...key) ? [] : [key]
+      const known = key === undefined ? undefined : before.get(idOf(key))
+      if (key !== undefined) before.delete(idOf(key))
+      yield key === undefined || known?.text === this.textOf(key.channel, key.key) ? [] : [key]
     }
     for (const { key } of before.values()) yield [key]
     return true
   }
 }
-
-const sizeOf = ([, key, text]: Change): number => key.length + text.length
-const hasRoom = (left: typeof commitMax): boolean => left.changes > 0 && left.characters > 0
 
 /** Whether the author began a new segment after this one. */
 const isBoundary = (head: Head, { start, length }: { start: number; length: number }): boolean =>
@@ -364,4 +333,4 @@ function readEntry(text: string | undefined): Stored | undefined {
   }
 }
 
-const idOf = (channel: string, key: string): string => `${channel}\0${key}`
+const idOf = ({ channel, key }: Key): string => `${channel}\0${key}`

@@ -6,9 +6,16 @@ import * as Y from 'yjs'
 
 /** A value, and the time when it was set. */
 export type Stored = readonly [value: unknown, time: number]
-export type Key = readonly [channel: string, key: string]
+
+export interface Key {
+  readonly channel: string
+  readonly key: string
+}
+
 /** The new JSON text of a key. */
-export type Change = readonly [channel: string, key: string, text: string]
+export interface Change extends Key {
+  readonly text: string
+}
 
 /** The text of a deleted key. It hides the value that an older segment can still hold. */
 export const deleted = ''
@@ -44,12 +51,12 @@ export class Segment {
 
   /** The stored JSON text. It is empty for a deleted key, and undefined for one that this segment does not have. */
   textOf(channel: string, key: string): string | undefined {
-    return this.#document.getMap<string>(channel).get(key)
+    return this.#mapOf(channel).get(key)
   }
 
   *keys(): Generator<Key> {
     for (const channel of this.#document.share.keys()) {
-      for (const [key, text] of this.#document.getMap<string>(channel).entries()) if (text !== deleted) yield [channel, key]
+      for (const [key, text] of this.#mapOf(channel).entries()) if (text !== deleted) yield { channel, key }
     }
   }
 
@@ -60,8 +67,8 @@ export class Segment {
     let update = emptyHash
     this.#document.once('update', (bytes: Uint8Array) => (update = bytes))
     this.#document.transact(() => {
-      for (const [channel, key, text] of changes) {
-        const map = this.#document.getMap<string>(channel)
+      for (const { channel, key, text } of changes) {
+        const map = this.#mapOf(channel)
         this.#liveCount += Number(text !== deleted) - Number(Boolean(map.get(key)))
         // Yjs reserves much memory for each array and object that it reads. A text takes little.
         map.set(key, text)
@@ -79,7 +86,8 @@ export class Segment {
     this.#document.once('afterTransaction', (transaction: Y.Transaction) => {
       areNew = transaction.deleteSet.clients.size === 0
       for (const [map, names] of transaction.changed) {
-        for (const name of names) if (name !== null) keys.push([Y.findRootTypeKey(map), name])
+        const channel = Y.findRootTypeKey(map)
+        for (const key of names) if (key !== null) keys.push({ channel, key })
       }
     })
     try {
@@ -105,6 +113,10 @@ export class Segment {
       }
       number = end
     }
+  }
+
+  #mapOf(channel: string): Y.Map<string> {
+    return this.#document.getMap<string>(channel)
   }
 
   #append(update: Uint8Array): void {

@@ -18,6 +18,8 @@ export const meshMax = 32
 
 export class Memberlist {
   readonly #members = new Map<string, MemberRecord>()
+  /** The same members, until one comes or goes. */
+  #all: readonly Member[] | undefined
   readonly #forgotten = new Set<string>()
   readonly detector: FailureDetector
   /** This node. It is always alive. */
@@ -53,8 +55,8 @@ export class Memberlist {
     return this.all().filter((member) => member.description !== undefined && !hasEnded(member)).length
   }
 
-  all(): Member[] {
-    return [...this.#members.values()]
+  all(): readonly Member[] {
+    return (this.#all ??= [...this.#members.values()])
   }
 
   /** All members whose entries count, or would count if they were complete. */
@@ -191,11 +193,13 @@ export class Memberlist {
   #add(feed: Feed): MemberRecord {
     const member = new MemberRecord(feed, this.detector.add(feed.peer))
     this.#members.set(feed.peer, member)
+    this.#all = undefined
     return member
   }
 
   #remove(peer: string): void {
     this.#members.delete(peer)
+    this.#all = undefined
     this.detector.remove(peer)
   }
 }

@@ -11,6 +11,9 @@ const overdraft = 2
 
 const totalOf = (members: readonly Member[]): number => members.reduce((sum, { entries }) => sum + entries, 0)
 
+/** Whether all can add names, even if the entries of all these members count. */
+export const isFarFromFull = (members: readonly Member[], entriesMax: number): boolean => totalOf(members) < fullPart * entriesMax
+
 /** Those of the live members that cannot add names. */
 export function fullMembers(live: readonly Member[], entriesMax: number): Member[] {
   const stored = live.filter(({ isIgnored }) => !isIgnored)

@@ -66,7 +66,7 @@ export class Replica {
   *#refreshAll(feeds: readonly Feed[]): Generator<void> {
     for (const feed of feeds) {
       for (const key of feed.keys()) {
-        if (key !== undefined && key[0] !== descriptionKey[0]) this.#refresh(feed, ...key)
+        if (key !== undefined && key.channel !== descriptionKey[0]) this.#refresh(feed, key.channel, key.key)
         yield
       }
     }
@@ -75,7 +75,7 @@ export class Replica {
   /** A key of a feed changed. */
   #refresh(feed: Feed, channel: string, key: string): void {
     if (channel === descriptionKey[0]) this.#readDescription(feed)
-    else this.states.get(channel)?.refresh(key, this.#changing.length === 0 ? [feed] : [feed, ...this.#changing])
+    else this.states.get(channel)?.refresh(key, this.#changing.length === 0 ? feed.alone : [feed, ...this.#changing])
   }
 
   #readDescription(feed: Feed): void {
@@ -118,7 +118,7 @@ export class Replica {
     // The feed can cease to count between two steps. The keys that it has lost until then must still leave the cluster state.
     const counted = feed.isActive || this.#changing.includes(feed)
     for (const keys of feed.receive(message, isSync)) {
-      for (const [channel, key] of keys ?? []) {
+      for (const { channel, key } of keys ?? []) {
         if (counted || channel === descriptionKey[0]) this.#refresh(feed, channel, key)
       }
       yield

@@ -123,9 +123,14 @@ export class NodeStore {
     await this.#write('entity', entity)
   }
 
+  /** Whether the own entry of a key belongs on disk. */
+  keeps(channel: AnyChannel, key: string): boolean {
+    return this.#storage !== undefined && isPersistent(channel, key)
+  }
+
   /** Writes a persistent entry, or deletes it with undefined. */
   async keepEntry(channel: AnyChannel, key: string, entry: Stored | undefined, expiry?: Expiry): Promise<void> {
-    if (this.#storage === undefined || !isPersistent(channel, key)) return
+    if (!this.keeps(channel, key)) return
     const keep = async (name: string, value: unknown): Promise<void> => {
       if (value !== undefined) this.#kept.add(name)
       if (value !== undefined || this.#kept.delete(name)) await this.#write(name, value)
