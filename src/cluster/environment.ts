@@ -36,6 +36,43 @@ export function every(clock: Clock, periodMs: number, task: () => void): Cancel 
   return () => cancel()
 }
 
+/** Sleeps until the earliest time that it is given, and then calls once. It takes times between `start` and `stop`. */
+export class Timer {
+  #dueAt = Number.POSITIVE_INFINITY
+  #cancel: Cancel | undefined
+
+  constructor(
+    readonly clock: Clock,
+    readonly task: (lateMs: number) => void,
+  ) {}
+
+  /** How long the call is overdue. Negative before its time. */
+  get lateMs(): number {
+    return this.clock.now() - this.#dueAt
+  }
+
+  start(): void {
+    this.#cancel ??= () => {}
+  }
+
+  stop(): void {
+    this.#cancel?.()
+    ;[this.#cancel, this.#dueAt] = [undefined, Number.POSITIVE_INFINITY]
+  }
+
+  /** Makes it call at this time of the clock at the latest. */
+  wakeBy(at: number): void {
+    if (this.#cancel === undefined || at >= this.#dueAt) return
+    this.#cancel()
+    this.#dueAt = at
+    this.#cancel = this.clock.after(Math.ceil(at - this.clock.now()), () => {
+      const { lateMs } = this
+      this.#dueAt = Number.POSITIVE_INFINITY
+      this.task(lateMs)
+    })
+  }
+}
+
 /** Resolves after `delayMs`, or at once when the signal is aborted. The caller checks the signal. */
 export function pause(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {

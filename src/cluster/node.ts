@@ -627,7 +627,10 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
         // What this node publishes itself is on disk already.
         if (!state.hasNewest(own, key)) store.keepNewest(state.channel, key, state.newest(key))
       },
-      onDescription: (member) => this.#reportMember(member),
+      onDescription: (member) => {
+        dialler.wake()
+        this.#reportMember(member)
+      },
       onMissing: (peer) => antiEntropy.fetch(peer),
       onFeedEnded: () => antiEntropy.compareSoon(),
     })
@@ -659,7 +662,10 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
         // The servers behind a far one have missed this node for long.
         if (memberlist.get(peer).health.link!.isFar) replicator.commitSoon()
       },
-      onDisconnect: (peer, host) => memberlist.disconnected(peer, host),
+      onDisconnect: (peer, host) => {
+        memberlist.disconnected(peer, host)
+        dialler.wake()
+      },
       onDiscover: (peer, addresses) => dialler.found(peer, addresses),
       onGreeting: (peer, isAck, roundTripMs) => memberlist.hearProbe(peer, isAck, roundTripMs),
       onData: (peer) => detector.heardData(peer),

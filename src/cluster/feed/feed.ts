@@ -21,7 +21,7 @@ const unsigned = new Uint8Array()
  * A commit writes so many changes at most, and stops after so many characters of text. The next commit writes the others, so that no step takes
  * long and no update is large. A value has up to 4096 characters, which take up to 12 kB.
  */
-const commitMax = { changes: 1000, characters: 64 * 1024 }
+export const commitMax = { changes: 2000, characters: 64 * 1024 }
 /** How many entries a commit copies at least during a compaction, with and without other changes. */
 const copiesPerCommit = { busy: 32, idle: 1000 }
 /** A long feed is passed on in parts of about this size. */
@@ -120,8 +120,13 @@ export class OwnFeed extends Feed {
     super(identity.peerId)
   }
 
+  /** How many changes wait for a commit. */
+  get waitingCount(): number {
+    return this.#outbox.size
+  }
+
   get hasChanges(): boolean {
-    return !this.#outbox.isEmpty
+    return this.#outbox.size > 0
   }
 
   override get(channel: string, key: string): Stored | undefined {

@@ -32,8 +32,8 @@ export class Outbox {
   #transaction = 0
   #overwrittenCount = 0
 
-  get isEmpty(): boolean {
-    return this.#changes.length === 0
+  get size(): number {
+    return this.#changes.length
   }
 
   /** Undefined if no change of the key waits. */
@@ -68,7 +68,7 @@ export class Outbox {
       fill(room, change)
     }
     const taken = this.#changes.splice(0, count)
-    if (this.isEmpty) {
+    if (this.size === 0) {
       this.#last.clear()
       this.#overwrittenCount = 0
     } else {

@@ -30,6 +30,7 @@ export const chain = (hash: Uint8Array, update: Uint8Array): Uint8Array => diges
 export class Segment {
   // Yjs would make a random ID for each document.
   readonly #document = new Y.Doc({ guid: 'segment' })
+  readonly #maps = new Map<string, Y.Map<string>>()
   readonly #blocks: { readonly end: number; readonly bytes: Uint8Array }[] = []
   #newest = encoding.createEncoder()
   #count = 0
@@ -116,7 +117,7 @@ export class Segment {
   }
 
   #mapOf(channel: string): Y.Map<string> {
-    return this.#document.getMap<string>(channel)
+    return this.#maps.get(channel) ?? this.#maps.set(channel, this.#document.getMap<string>(channel)).get(channel)!
   }
 
   #append(update: Uint8Array): void {

@@ -1,5 +1,5 @@
 /** Connects this node with the members, with the addresses and names that the user gave, and with the addresses of the last run. */
-import { every, type Cancel, type Clock } from '../environment.ts'
+import { Timer, type Clock } from '../environment.ts'
 import { isName } from '../network/address.ts'
 import { limits } from '../network/limits.ts'
 import type { Network } from '../network/network.ts'
@@ -46,6 +46,7 @@ interface Dial {
   readonly responseMs: number
 }
 
+/** From an event to the dials that follow from it. Meanwhile the other side can connect, and more addresses can arrive. */
 const tickMs = 100
 /** The shortest and the longest pause between two attempts to connect. */
 const pauseMs = { min: 1000, max: 30_000 }
@@ -73,17 +74,29 @@ export class Dialler {
   readonly #found = new WeakMap<Member, { readonly at: number; readonly since: number }>()
   /** Attempts that have not ended, and when they began. */
   readonly #dials = new Map<Dial, number>()
-  stop: Cancel = () => {}
+  readonly #timer: Timer
 
   constructor(
     readonly memberlist: Memberlist,
     readonly detector: Pick<FailureDetector, 'isRecovering'>,
     readonly network: Pick<Network, 'dial' | 'lookUp'>,
     readonly clock: Clock,
-  ) {}
+  ) {
+    this.#timer = new Timer(clock, () => this.#tick())
+  }
 
   start(): void {
-    this.stop = every(this.clock, tickMs, () => this.#tick())
+    this.#timer.start()
+    this.wake()
+  }
+
+  stop(): void {
+    this.#timer.stop()
+  }
+
+  /** Call it when a member has lost its connection, or has told of itself. */
+  wake(): void {
+    this.#timer.wakeBy(this.clock.now() + tickMs)
   }
 
   /** Connects with these addresses whenever no member that answered there is connected: those of the user, and those of the last run. */
@@ -98,6 +111,7 @@ export class Dialler {
         isPeer: named.includes(address),
       }),
     )
+    this.wake()
   }
 
   /** Discovery found a peer. */
@@ -105,6 +119,7 @@ export class Dialler {
     const [member, now] = [this.memberlist.get(peer), this.clock.now()]
     this.#found.set(member, { at: now, since: this.#isFound(member, now) ? this.#found.get(member)!.since : now })
     this.memberlist.found(peer, addresses, now)
+    if (!member.isConnected) this.wake()
   }
 
   /** What the user gave and where no server answers: a name without addresses, or an address that has had time for the slowest line. */
@@ -156,16 +171,23 @@ export class Dialler {
 
   #tick(): void {
     const now = this.clock.now()
-    for (const [peer, name] of this.#names) {
-      const isSoon = this.memberlist.connections().length === 0 || this.#seedsOf(peer).some(({ failures }) => failures > 0)
-      if (now >= name.at + lookUpMs[isSoon ? 'soon' : 'usual']) void this.#lookUp(peer, name)
-    }
-    for (const member of this.memberlist.all()) {
-      if (member.isConnected || member === this.memberlist.self) continue
+    const unconnected = this.memberlist.all().filter((member) => !member.isConnected && member !== this.memberlist.self)
+    for (const [peer, name] of this.#names) if (now >= this.#lookUpAt(peer, name)) void this.#lookUp(peer, name)
+    for (const member of unconnected) {
       const attempts = this.#attemptsOf(member)
       if (now >= attempts.nextAt && this.#hasRoom(false)) void this.#dial(member, attempts, now)
     }
     for (const seed of this.#seeds) if (now >= seed.nextAt && this.#hasRoom(seed.isPeer)) void this.#dialSeed(seed, now)
+
+    const attemptsAt = [...unconnected.map((member) => this.#attemptsOf(member)), ...this.#seeds].map(({ nextAt }) => nextAt)
+    const lookUpsAt = [...this.#names].map(([peer, name]) => this.#lookUpAt(peer, name))
+    // What is due and has not begun waits for the end of another dial.
+    this.#timer.wakeBy(Math.max(now + tickMs, Math.min(...attemptsAt.filter((at) => at > now), ...lookUpsAt)))
+  }
+
+  #lookUpAt(peer: string, { at }: Name): number {
+    const isSoon = this.memberlist.connections().length === 0 || this.#seedsOf(peer).some(({ failures }) => failures > 0)
+    return at + lookUpMs[isSoon ? 'soon' : 'usual']
   }
 
   /** The old addresses stay when the name server fails. */
@@ -247,6 +269,7 @@ export class Dialler {
     this.#dials.set(dial, now)
     const connected = await this.network.dial(dial.addresses, dial.peer, dial.responseMs)
     this.#dials.delete(dial)
+    this.wake()
     return connected
   }
 

@@ -3,7 +3,7 @@
  * the probes: a silent member is suspected, all nodes hear of the suspicion, and a newer heartbeat refutes it. A far member gets the time that its
  * line needs.
  */
-import type { Cancel, Clock } from '../environment.ts'
+import { Timer, type Clock } from '../environment.ts'
 import type { Head } from '../feed/messages.ts'
 import { limits } from '../network/limits.ts'
 import { Link } from './link.ts'
@@ -13,6 +13,7 @@ export type MemberStatus = 'self' | 'alive' | 'suspect' | 'dead' | 'left'
 
 /** All times of the detector. Those without a unit are multiples of `heartbeatMs`. */
 const times = {
+  /** Between two ticks at least. One comes so long before a verdict, and shows whether this process has been running. */
   tickMs: 50,
   /** A member pings its neighbours on the ring so often. */
   ping: 0.4,
@@ -105,9 +106,9 @@ export interface Delegate {
 export class FailureDetector {
   readonly #members = new Map<string, Health>()
   #nextPingAt = 0
-  #nextTickAt = 0
+  #tickedAt = 0
   #recoversUntil = Number.NEGATIVE_INFINITY
-  stop: Cancel = () => {}
+  readonly #timer: Timer
 
   constructor(
     /** The peer ID of this node, which is always alive. */
@@ -115,21 +116,25 @@ export class FailureDetector {
     readonly clock: Clock,
     readonly heartbeatMs: number,
     readonly delegate: Delegate,
-  ) {}
+  ) {
+    this.#timer = new Timer(clock, (lateMs) => this.#tick(this.#isStall(lateMs)))
+  }
 
   start(): void {
-    this.#nextTickAt = this.clock.now() + times.tickMs
-    this.stop = this.clock.after(times.tickMs, () => {
-      const hasStalled = this.noticeStall()
-      this.start()
-      this.#tick(hasStalled)
-    })
+    this.#timer.start()
+    this.#tickedAt = this.clock.now()
+    this.#wakeBy(0)
+  }
+
+  stop(): void {
+    this.#timer.stop()
   }
 
   add(peer: string): Readonly<Health> {
     const member = new Health(peer, this.clock.now())
     if (peer === this.self) member.status = 'alive'
     this.#members.set(peer, member)
+    this.#wakeBy(0)
     return member
   }
 
@@ -214,7 +219,10 @@ export class FailureDetector {
   heardProbe(peer: string, isAck: boolean, roundTripMs?: number): void {
     const member = Object.assign(this.#members.get(peer)!, { ackDueAt: never, hasMissedAck: false })
     if (!isAck) member.pingDueAt = this.clock.now() + times.pingAwaited * this.heartbeatMs
-    else if (roundTripMs !== undefined && member.link?.isNear === false) member.link.acked(roundTripMs, this.clock.now())
+    else if (roundTripMs !== undefined && member.link?.isNear === false) {
+      member.link.acked(roundTripMs, this.clock.now())
+      this.#wakeBy(member.link.pingDueAt)
+    }
   }
 
   /** Bytes of a connected member arrived. They can be part of a long message, behind which its heartbeats wait. */
@@ -235,6 +243,7 @@ export class FailureDetector {
     link.opened(now)
     if (link.isFar && member.status === 'suspect') this.#holdRelayed(now + times.relayed * (this.heartbeatMs + link.roundTripMs))
     if (link.takePing(now)) this.delegate.probe?.(peer)
+    this.#wakeBy(0)
   }
 
   disconnected(peer: string): void {
@@ -262,16 +271,23 @@ export class FailureDetector {
   }
 
   /** Notices that this process stood still: it could not hear the others, so the silence is its own. */
-  noticeStall(): boolean {
-    const now = this.clock.now()
-    const lateMs = now - this.#nextTickAt
+  noticeStall(): void {
+    this.#isStall(this.#timer.lateMs)
+  }
+
+  #isStall(lateMs: number): boolean {
     if (lateMs < times.stallMs) return false
-    this.#recoversUntil = Math.max(this.#recoversUntil, now + Math.min(times.recoveryMaxMs, 3 * lateMs))
+    const now = this.clock.now()
+    this.#recoversUntil = Math.max(this.#recoversUntil, now + Math.min(times.recoveryMaxMs, 3 * (now - this.#tickedAt)))
     return true
   }
 
+  #wakeBy(at: number): void {
+    if (at < never) this.#timer.wakeBy(Math.max(at, this.clock.now() + times.tickMs))
+  }
+
   #tick(hasStalled: boolean): void {
-    const now = this.clock.now()
+    const now = (this.#tickedAt = this.clock.now())
     if (now >= this.#nextPingAt) {
       this.#nextPingAt = now + times.ping * this.heartbeatMs
       for (const member of this.#nextOnRing()) this.#probe(member)
@@ -290,6 +306,18 @@ export class FailureDetector {
       if (status !== 'alive' && status !== 'suspect') this.delegate.onExpired(peer)
       else if (member.isConnected) this.delegate.disconnect(peer)
     }
+    let dueAt = never
+    for (const member of this.#members.values()) if (member.peer !== this.self) dueAt = Math.min(dueAt, this.#dueAt(member, now))
+    this.#wakeBy(dueAt)
+  }
+
+  /** When a member needs the next tick. A live one needs one with each round of pings, so no longer time has to set the timer when it begins. */
+  #dueAt(member: Health, now: number): number {
+    const deadlineAt = this.#deadlineOf(member, now) - times.tickMs
+    if (!member.isConnected) return isLive(member) ? Math.min(deadlineAt, this.#nextPingAt) : deadlineAt
+    const dueAt = Math.min(deadlineAt, this.#nextPingAt, member.link!.pingDueAt)
+    if (member.link!.isFar) return dueAt
+    return Math.min(dueAt, member.pingDueAt, member.ackDueAt - times.tickMs, member.status === 'alive' ? member.heartbeatDueAt : never)
   }
 
   /** When the status of a member changes. That of a far one follows its line, which can become slower meanwhile. */
@@ -365,6 +393,7 @@ export class FailureDetector {
     member.status = status
     member.deadline = this.clock.now() + forMs
     if (status !== 'suspect') member.accusers.clear()
+    this.#wakeBy(status === before ? member.deadline - times.tickMs : 0)
     if (status === before) return
     member.statusAt = this.clock.now()
     this.delegate.onStatus(member.peer)

@@ -41,9 +41,13 @@ export class Link {
     ;[this.dataAt, this.#pingDueAt, this.#pingedAt] = [now, now, undefined]
   }
 
+  get pingDueAt(): number {
+    return this.isNear ? Number.POSITIVE_INFINITY : this.#pingDueAt
+  }
+
   /** Whether a ping is due, which the caller then sends. */
   takePing(now: number): boolean {
-    if (this.isNear || now < this.#pingDueAt) return false
+    if (now < this.pingDueAt) return false
     this.#pingDueAt = now + pings.laterMs
     this.#pingedAt ??= now
     return true

@@ -1,6 +1,6 @@
 /** The replicator publishes the feed of this node by gossip, hands the messages of others to the replica, and decides which of them are forwarded. */
 import { pause, type Cancel, type Clock } from '../environment.ts'
-import { descriptionKey, type OwnFeed } from '../feed/feed.ts'
+import { commitMax, descriptionKey, type OwnFeed } from '../feed/feed.ts'
 import { Message } from '../feed/messages.ts'
 import type { Stored } from '../feed/segment.ts'
 import type { FailureDetector } from '../membership/failure-detector.ts'
@@ -14,6 +14,8 @@ import type { Replica } from './replica.ts'
  * can send `ahead` more at once, since a call changes several lamps.
  */
 const pace = { ms: 10, ahead: 3 }
+/** A turn of the event loop that brings so many changes is part of a burst. */
+const burstChanges = 100
 /** Larger messages are published without their updates. Each receiver then fetches them at its own pace. */
 const updatesMaxBytes = 256 * 1024
 /** A new node gets this time for each member to connect with it. */
@@ -109,8 +111,15 @@ export class Replicator {
     if (this.#isCommitDue || !this.isPublishing) return
     this.#isCommitDue = true
     const waitMs = this.#pacedUntil - pace.ahead * pace.ms - this.clock.now()
-    if (waitMs <= 0) queueMicrotask(() => this.commit())
-    else this.clock.after(waitMs, () => this.commit())
+    if (waitMs <= 0) queueMicrotask(() => this.#gather(0))
+    else this.clock.after(waitMs, () => this.#gather(0))
+  }
+
+  /** Commits when a burst has ended or fills a message. Full messages save a fifth of its processor time. */
+  #gather(countBefore: number): void {
+    const count = this.own.waitingCount
+    if (count - countBefore < burstChanges || count >= commitMax.changes) this.commit()
+    else this.clock.after(0, () => this.#gather(count))
   }
 
   commit(): void {
@@ -121,7 +130,7 @@ export class Replicator {
     this.#publish(this.own.commit(this.head()))
     if (!this.own.hasChanges) return
     this.#isCommitDue = true
-    this.clock.after(0, () => this.commit())
+    this.clock.after(0, () => this.#gather(0))
   }
 
   /** Some messages are always signed, so that the others can pass on the feed of this node to a new one. */
