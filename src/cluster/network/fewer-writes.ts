@@ -7,36 +7,70 @@ export const joinedWrites = <Connection extends MessageStream>(connection: Conne
 
 /** Yamux's header: version, type, flags (2 bytes), stream (4) and length (4). A window update has nothing else. */
 const headerBytes = 12
-const windowUpdate = 1
+const frameTypes = { windowUpdate: 1, goAway: 3 }
 /** Far below the 256 KiB that a sender can always send without an update. */
 const unreportedMaxBytes = 32 * 1024
+/** Most of so many streams with unreported bytes have ended. */
+const unreportedStreamsMax = 16
+/** So many bytes are worth a write of their own. */
+const heldMaxBytes = 16 * 1024
+
+/** Yamux with fewer frames, and fewer writes for them. */
+export const withFewerWrites = (muxer: StreamMuxerFactory): StreamMuxerFactory => ({
+  protocol: muxer.protocol,
+  createStreamMuxer: (connection) => muxer.createStreamMuxer(withSend(connection, rareWindowUpdates(oneWritePerTurn(connection)))),
+})
+
+type Send = (frame: Uint8Array) => boolean
 
 /** Yamux tells the sender after each message that it has read it. This adds the updates of a stream up until they are worth a frame. */
-export const rareWindowUpdates = (muxer: StreamMuxerFactory): StreamMuxerFactory => ({
-  protocol: muxer.protocol,
-  createStreamMuxer(connection) {
-    let [heldStream, heldBytes] = [0, 0]
-    const report = (): boolean => {
-      const frame = Buffer.alloc(headerBytes)
-      frame[1] = windowUpdate
-      frame.writeUInt32BE(heldStream, 4)
-      frame.writeUInt32BE(heldBytes, 8)
-      heldBytes = 0
-      return connection.send(frame)
+function rareWindowUpdates(send: Send): MessageStream['send'] {
+  const unreported = new Map<number, number>()
+  const report = (stream: number): boolean => {
+    const frame = Buffer.alloc(headerBytes)
+    frame[1] = frameTypes.windowUpdate
+    frame.writeUInt32BE(stream, 4)
+    frame.writeUInt32BE(unreported.get(stream)!, 8)
+    unreported.delete(stream)
+    return send(frame)
+  }
+  return (data) => {
+    const frame = data.subarray()
+    const header = new DataView(frame.buffer, frame.byteOffset, headerBytes)
+    if (frame[1] !== frameTypes.windowUpdate || header.getUint16(2) !== 0) return send(frame)
+    if (unreported.size >= unreportedStreamsMax) for (const stream of unreported.keys()) report(stream)
+    const stream = header.getUint32(4)
+    const bytes = (unreported.get(stream) ?? 0) + header.getUint32(8)
+    unreported.set(stream, bytes)
+    return bytes < unreportedMaxBytes || report(stream)
+  }
+}
+
+/** Yamux writes each frame by itself, and to open a stream takes several. This joins those that follow from one event. */
+function oneWritePerTurn(connection: MessageStream): Send {
+  let [held, heldBytes]: [Uint8Array[], number] = [[], 0]
+  const write = (): boolean => {
+    const data = held.length === 1 ? held[0]! : Buffer.concat(held)
+    ;[held, heldBytes] = [[], 0]
+    return connection.send(data)
+  }
+  const writeHeld = (): void => {
+    try {
+      if (held.length > 0) write()
+    } catch {
+      // The connection has ended, and reports it.
     }
-    const send: MessageStream['send'] = (data) => {
-      if (data.byteLength !== headerBytes) return connection.send(data)
-      const frame = Buffer.from(data.subarray())
-      if (frame[1] !== windowUpdate || frame.readUInt16BE(2) !== 0) return connection.send(data)
-      const stream = frame.readUInt32BE(4)
-      if (stream !== heldStream && heldBytes > 0) report()
-      heldStream = stream
-      heldBytes += frame.readUInt32BE(8)
-      return heldBytes < unreportedMaxBytes || report()
-    }
-    return muxer.createStreamMuxer(withSend(connection, send))
-  },
-})
+  }
+  return (frame) => {
+    held.push(frame)
+    heldBytes += frame.length
+    // The connection closes right after a "go away".
+    if (heldBytes >= heldMaxBytes || frame[1] === frameTypes.goAway) return write()
+    // When all promises that can settle now have done so.
+    if (held.length === 1) queueMicrotask(() => process.nextTick(writeHeld))
+    return !connection.writableNeedsDrain
+  }
+}
 
 /** The same connection with another way to send. */
 const withSend = <Connection extends MessageStream>(connection: Connection, send: MessageStream['send']): Connection =>

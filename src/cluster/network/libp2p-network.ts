@@ -31,7 +31,7 @@ import { hostOf, isLoopback, listenChoices, lookUp } from './address.ts'
 import { Discovery } from './discovery.ts'
 import { Admission, isPrivate } from './admission.ts'
 import { systemClock, type Log } from '../environment.ts'
-import { joinedWrites, rareWindowUpdates } from './fewer-writes.ts'
+import { joinedWrites, withFewerWrites } from './fewer-writes.ts'
 import type { Identity } from './identity.ts'
 import { limits } from './limits.ts'
 import { partMaxBytes, type Network, type NetworkHandlers } from './network.ts'
@@ -67,6 +67,7 @@ type Libp2pNode = Libp2p<{ identify: Identify; pubsub: GossipSub }>
 type Components = Parameters<ReturnType<typeof mdns>>[0]
 
 const publishMaxBytes = 1_000_000
+const shortAnswerBytes = 16 * 1024
 /** The progress event of a dial whose address has responded. */
 const responded = 'lampfield:responded'
 /** All nodes answer each query of `@libp2p/mdns`. One at the start is enough, because `Discovery` announces. RFC 6762 allows an hour. */
@@ -157,7 +158,7 @@ export class Libp2pNetwork implements Network {
         denyOutboundUpgradedConnection: reportData,
       },
       // Trap: libp2p aborts a stream with 4 MiB of unread data, but the default window grows to 16 MiB.
-      streamMuxers: [() => rareWindowUpdates(yamux({ enableKeepAlive: false, streamOptions: { maxStreamWindowSize: 2 * 1024 * 1024 } })())],
+      streamMuxers: [() => withFewerWrites(yamux({ enableKeepAlive: false, streamOptions: { maxStreamWindowSize: 2 * 1024 * 1024 } })())],
       connectionProtector: ({ events }) => {
         // Trap: a second after a listener has opened or closed, libp2p updates its own record, and the process cannot end before. No one reads it.
         for (const type of ['transport:listening', 'transport:close'] as const)
@@ -198,6 +199,7 @@ export class Libp2pNetwork implements Network {
           Dout: 1,
           Dscore: 1,
           batchPublish: true,
+          tagMeshPeers: false, // Otherwise each new link rewrites the record of its peer, which no one reads.
           allowedTopics: [this.#topic], // Otherwise gossipsub remembers 1,000 topics for each peer that names them.
           allowPublishToZeroTopicPeers: true,
           fallbackToFloodsub: false,
@@ -456,10 +458,12 @@ const decode = (stream: Stream): AsyncIterable<{ byteLength: number; subarray():
 const sendTo =
   (stream: Stream) =>
   async (source: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> => {
+    let bytes = 0
     for await (const part of source) {
+      bytes += part.length
       if (!stream.send(part)) await stream.onDrain()
-      // A long answer is made in many short steps, and other events come between them.
-      await setImmediate()
+      // A long answer is made in many short steps, and other events come between them. A short one is one packet.
+      if (bytes > shortAnswerBytes) await setImmediate()
     }
     await stream.close()
   }
