@@ -12,6 +12,8 @@ interface Attempts {
   nextAt: number
   /** How many in a row have failed. */
   failures: number
+  /** Since when the next one has waited for the other side. */
+  yieldedAt?: number | undefined
 }
 
 /** An address at which any peer may answer. */
@@ -52,6 +54,8 @@ const tickMs = 100
 const pauseMs = { min: 1000, max: 30_000 }
 /** How long the peer that dials second waits. While nodes start on a busy machine, a handshake takes seconds, and a second one only adds to the load. */
 const secondDialMs = { usual: 400, busy: 5000 }
+/** How long a dial waits for a connection that the same host is opening. That can be of another node, or lead nowhere. */
+const yieldMaxMs = 20_000
 /** More simultaneous handshakes would only slow each other down. The user's addresses have as many again: behind NAT only they lead anywhere. */
 const dialsMax = 4
 /** Of so many attempts, the last one is long enough for the slowest line. */
@@ -79,7 +83,7 @@ export class Dialler {
   constructor(
     readonly memberlist: Memberlist,
     readonly detector: Pick<FailureDetector, 'isRecovering'>,
-    readonly network: Pick<Network, 'dial' | 'lookUp'>,
+    readonly network: Pick<Network, 'dial' | 'isArriving' | 'lookUp'>,
     readonly clock: Clock,
   ) {
     this.#timer = new Timer(clock, () => this.#tick())
@@ -175,9 +179,10 @@ export class Dialler {
     for (const [peer, name] of this.#names) if (now >= this.#lookUpAt(peer, name)) void this.#lookUp(peer, name)
     for (const member of unconnected) {
       const attempts = this.#attemptsOf(member)
-      if (now >= attempts.nextAt && this.#hasRoom(false)) void this.#dial(member, attempts, now)
+      if (now >= attempts.nextAt && this.#hasRoom(false, member.wasConnected)) void this.#dial(member, attempts, now)
     }
-    for (const seed of this.#seeds) if (now >= seed.nextAt && this.#hasRoom(seed.isPeer)) void this.#dialSeed(seed, now)
+    for (const seed of this.#seeds)
+      if (now >= seed.nextAt && this.#hasRoom(seed.isPeer, this.#memberAt(seed)?.wasConnected === true)) void this.#dialSeed(seed, now)
 
     const attemptsAt = [...unconnected.map((member) => this.#attemptsOf(member)), ...this.#seeds].map(({ nextAt }) => nextAt)
     const lookUpsAt = [...this.#names].map(([peer, name]) => this.#lookUpAt(peer, name))
@@ -226,7 +231,7 @@ export class Dialler {
     const all = new Set([...member.addresses, ...(description?.addresses ?? [])])
     for (const { address } of seeds) all.delete(address)
     const dial = { addresses: [...all], peer, isPeer: false, responseMs: this.#responseMs(member, attempts, now) }
-    if (all.size === 0 || this.#isUnderWay(dial)) return
+    if (all.size === 0 || this.#isUnderWay(dial) || this.#yields(dial, attempts, now)) return
     attempts.failures = (await this.#connect(dial, now)) === undefined ? attempts.failures + 1 : 0
   }
 
@@ -238,6 +243,7 @@ export class Dialler {
     seed.nextAt = now + Math.min(pauseMs.max, pauseMs.min * 1.2 ** seed.failures)
     const isThere = member?.isConnected === true || member === this.memberlist.self
     const connected = isThere ? member : this.memberlist.connections().find(({ description }) => description?.addresses.includes(address))
+    if (connected === undefined && this.#yields(dial, seed, now)) return
     const peer = connected?.peer ?? (await this.#connect(dial, now))
     seed.failures = peer === undefined ? seed.failures + 1 : 0
     // A dial covers the first third of the round trips until the first sync.
@@ -254,7 +260,9 @@ export class Dialler {
     return limits.responseMs(Math.min(limits.slowestMs, isLong ? Infinity : (link?.roundTripMs ?? 0)))
   }
 
-  #hasRoom(isPeer: boolean): boolean {
+  /** A process that stands still has more handshakes than it can work on. It still hurries to the members that it has lost. */
+  #hasRoom(isPeer: boolean, wasConnected: boolean): boolean {
+    if (!wasConnected && this.detector.isRecovering) return this.#dials.size === 0
     return [...this.#dials.keys()].filter((dial) => dial.isPeer === isPeer).length < dialsMax
   }
 
@@ -263,6 +271,15 @@ export class Dialler {
     return [...this.#dials.keys()].some((other) =>
       peer !== undefined && other.peer !== undefined ? peer === other.peer : other.addresses.some((each) => addresses.includes(each)),
     )
+  }
+
+  /** Whether the other side has dialled first. A second handshake would add to the load that makes the first one slow. */
+  #yields({ addresses }: Dial, attempts: Attempts, now: number): boolean {
+    const isArriving = addresses.some((address) => this.network.isArriving?.(address))
+    attempts.yieldedAt = isArriving ? (attempts.yieldedAt ?? now) : undefined
+    if (attempts.yieldedAt === undefined || now > attempts.yieldedAt + yieldMaxMs) return false
+    attempts.nextAt = now + secondDialMs.usual
+    return true
   }
 
   async #connect(dial: Dial, now: number): Promise<string | undefined> {

@@ -296,7 +296,8 @@ export class FailureDetector {
       if (peer === this.self) continue
       if (hasStalled) member.deadline = Math.max(member.deadline, this.#recoversUntil)
       if (hasStalled) member.ackDueAt = Math.max(member.ackDueAt, this.#recoversUntil)
-      if (member.isConnected && member.link!.takePing(now)) this.delegate.probe?.(peer)
+      // A process that stands still would measure itself, and not the line.
+      if (member.isConnected && now >= this.#recoversUntil && member.link!.takePing(now)) this.delegate.probe?.(peer)
       if (member.link?.isFar !== true) this.#expectProbes(member, now)
       if (member.status === 'dead' && this.delegate.isForgotten(peer)) this.forget(peer)
       if (now < this.#deadlineOf(member, now)) continue
@@ -315,7 +316,7 @@ export class FailureDetector {
   #dueAt(member: Health, now: number): number {
     const deadlineAt = this.#deadlineOf(member, now) - times.tickMs
     if (!member.isConnected) return isLive(member) ? Math.min(deadlineAt, this.#nextPingAt) : deadlineAt
-    const dueAt = Math.min(deadlineAt, this.#nextPingAt, member.link!.pingDueAt)
+    const dueAt = Math.min(deadlineAt, this.#nextPingAt, Math.max(member.link!.pingDueAt, this.#recoversUntil))
     if (member.link!.isFar) return dueAt
     return Math.min(dueAt, member.pingDueAt, member.ackDueAt - times.tickMs, member.status === 'alive' ? member.heartbeatDueAt : never)
   }

@@ -60,7 +60,8 @@ export class Link {
     const isSlow = limits.silenceMs(roundTripMs) > limits.silenceMs(0)
     this.#samples = [roundTripMs, ...this.#samples.slice(0, isSlow ? samplesMax - 1 : 0)]
     ;[this.dataAt, this.ackAt, this.#pingedAt] = [now, now, undefined]
-    if (this.#ackCount < pings.deciding) this.#pingDueAt = now
+    // Where the handshake and the ack were slow, more pings would only add to the queue or the load that delayed them.
+    if (this.#ackCount < pings.deciding && (this.#hasBeenQuick || roundTripMs < distantMs)) this.#pingDueAt = now
   }
 
   /** Bytes that arrive while an ack is missing stood before it in the queue. So the round trip is at least as long. */

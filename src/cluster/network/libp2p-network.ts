@@ -35,6 +35,7 @@ import { joinedWrites, withFewerWrites } from './fewer-writes.ts'
 import type { Identity } from './identity.ts'
 import { limits } from './limits.ts'
 import { partMaxBytes, type Network, type NetworkHandlers } from './network.ts'
+import { Openings } from './openings.ts'
 import { ackPings, Pings } from './pings.ts'
 import { probePort } from './port-probe.ts'
 import { privateNetwork } from './private-network.ts'
@@ -83,6 +84,7 @@ export class Libp2pNetwork implements Network {
   #handlers: NetworkHandlers | undefined
   /** The host of each peer that receives our messages. */
   readonly #hosts = new Map<string, string>()
+  readonly #openings = new Openings()
   readonly #closed = new WeakSet<Connection>()
   /** How long the handshake of each connection took, and its pings. */
   readonly #lines = new WeakMap<Connection, { readonly handshakeMs: number; readonly pings: Pings }>()
@@ -142,6 +144,8 @@ export class Libp2pNetwork implements Network {
     const reportData = (peerId: PeerId, socket: MultiaddrConnection): false => {
       const peer = peerId.toString()
       socket.addEventListener('message', () => handlers.onData?.(peer))
+      this.#openings.add(socket, peer)
+      if (this.#hosts.has(peer)) this.#openings.end(peer)
       return false
     }
     const node = await createLibp2p({
@@ -152,7 +156,11 @@ export class Libp2pNetwork implements Network {
       // Trap: Bun lacks the cipher that noise takes from Node.js for long messages, and the connection then fails without a word.
       connectionEncrypters: [noise(getCiphers().includes('chacha20-poly1305') ? {} : { crypto: pureJsCrypto })],
       connectionGater: {
-        denyInboundConnection: async ({ remoteAddr }) => this.#isClosed && !(await admission.admits(remoteAddr.toString())),
+        denyInboundConnection: async (socket) => {
+          if (this.#isClosed && !(await admission.admits(socket.remoteAddr.toString()))) return true
+          this.#openings.add(socket)
+          return false
+        },
         // Only these calls show which peer a socket belongs to.
         denyInboundUpgradedConnection: reportData,
         denyOutboundUpgradedConnection: reportData,
@@ -302,9 +310,13 @@ export class Libp2pNetwork implements Network {
     if (connection === undefined) return undefined
     const [connected, { handshakeMs = 0 } = {}] = [connection.remotePeer.toString(), this.#lines.get(connection)]
     // If the messages of an old connection do not arrive, it is dead, or gossipsub does not use it.
-    const isUnused = !this.#hosts.has(connected) && Date.now() - connection.timeline.open > handshakeMs + limits.unusedMs(handshakeMs)
+    const isUnused = !this.#hosts.has(connected) && !this.#openings.isProgressing(connected, limits.unusedMs(handshakeMs))
     if (isUnused) this.#close(connection)
     return connected
+  }
+
+  isArriving(address: string): boolean {
+    return this.#openings.isFrom(address)
   }
 
   lookUp(address: string): Promise<string[]> {
@@ -416,6 +428,7 @@ export class Libp2pNetwork implements Network {
       const peer = detail.peerId.toString()
       const [connection] = node.getConnections(detail.peerId)
       if (connection === undefined || this.#hosts.has(peer)) return
+      this.#openings.end(peer)
       this.#hosts.set(peer, connection.remoteAddr.toString().replace(/\/tcp\/.*/, ''))
       handlers.onConnect(peer, Date.now() - connection.timeline.open)
     })

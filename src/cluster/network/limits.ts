@@ -15,7 +15,7 @@ export const limits = {
   exchangeMs: 5 * slowestMs,
   /** Several exchanges: the handshake, identify, a part of a sync response. */
   stepMs: 10 * slowestMs,
-  /** A connection that carries no messages so long after its handshake is replaced. While many nodes start on a busy machine, gossipsub needs long. */
+  /** A connection that does not carry messages yet is replaced when no byte has arrived for so long. */
   unusedMs: (handshakeMs: number): number => Math.max(15_000, 3 * handshakeMs),
   /** For how long a far server can be silent: an outage of 10 s, 3 s to notice its end, and a new connection with a sync. */
   silenceMs: (roundTripMs: number): number => Math.min(60_000, Math.max(15_000, 13_000 + (handshakeTrips + 4) * roundTripMs)),

@@ -53,6 +53,8 @@ export interface Network {
    * `responseMs` to respond, and then all the time that a handshake can take.
    */
   dial(addresses: readonly string[], peer?: string, responseMs?: number): Promise<string | undefined>
+  /** Whether the host of this address is just opening a connection with this node. */
+  isArriving?(address: string): boolean
   /** All addresses of a multiaddress that has a name. Without it, `dial` gets the name. */
   lookUp?(address: string): Promise<string[]>
   disconnect(peer: string): void

@@ -5,8 +5,9 @@ import { Message } from '../feed/messages.ts'
 import type { Stored } from '../feed/segment.ts'
 import type { FailureDetector } from '../membership/failure-detector.ts'
 import type { Description } from '../membership/member.ts'
-import { meshMax, type Memberlist } from '../membership/memberlist.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
+import { Forwarding } from './forwarding.ts'
 import type { Replica } from './replica.ts'
 
 /**
@@ -18,8 +19,6 @@ const pace = { ms: 10, ahead: 3 }
 const burstChanges = 100
 /** Larger messages are published without their updates. Each receiver then fetches them at its own pace. */
 const updatesMaxBytes = 256 * 1024
-/** A new node gets this time for each member to connect with it. */
-const connectMsPerMember = 1000
 
 export class Replicator {
   isPublishing = false
@@ -32,6 +31,7 @@ export class Replicator {
   /** Its last sync responses must repeat that it stops, or they would count as its return. */
   #leaves = 0
   #cancelHeartbeat: Cancel = () => {}
+  readonly #forwarding: Forwarding
 
   constructor(
     readonly own: OwnFeed,
@@ -40,7 +40,9 @@ export class Replicator {
     readonly detector: Pick<FailureDetector, 'heardGossip' | 'suspicions'>,
     readonly network: Pick<Network, 'publish'>,
     readonly clock: Clock,
-  ) {}
+  ) {
+    this.#forwarding = new Forwarding(memberlist, clock)
+  }
 
   /** Writes what was set before the start. Other nodes must find the feed complete, or they would switch to a part of it. */
   async prepare(): Promise<void> {
@@ -86,24 +88,7 @@ export class Replicator {
       this.#isRefuting = true
       this.commitSoon()
     }
-    return message.signature.length > 0 && this.#needsForwarding(message)
-  }
-
-  /**
-   * If all members connect with each other, a message of a node that has just started is not forwarded by another such node: when many start at
-   * once, this would take all processor time.
-   */
-  #needsForwarding({ peer, connections }: Message): boolean {
-    const { knownCount, self } = this.memberlist
-    const connectMs = knownCount <= meshMax ? connectMsPerMember * knownCount : 0
-    const authorMs = this.clock.wallMs() - (this.memberlist.find(peer)?.description?.incarnation ?? Number.POSITIVE_INFINITY)
-    const ownMs = this.clock.now() - self.health.appearedAt
-    return this.#isPartial(connections) && Math.max(authorMs, ownMs) >= connectMs
-  }
-
-  /** Whether some live members do not get the messages of a node with so many connections. */
-  #isPartial(connections: number): boolean {
-    return connections < this.memberlist.knownCount - 1
+    return message.signature.length > 0 && this.#forwarding.isNeeded(message)
   }
 
   /** The first changes after a pause are published at the end of the current turn. The following ones wait and share a message. */
@@ -139,7 +124,7 @@ export class Replicator {
     const suspects = this.detector.suspicions()
     // A suspicion and its refutation must reach every node, also where a connection is dead. So all nodes forward them.
     const connections = this.#isRefuting || suspects.length > 0 ? 0 : this.memberlist.connections().length
-    const isSigned = this.#isPartial(connections) || this.clock.now() - this.#signedAt > this.memberlist.minHeartbeatMs / 2
+    const isSigned = this.#forwarding.isPartial(connections) || this.clock.now() - this.#signedAt > this.memberlist.minHeartbeatMs / 2
     return { nextMs, connections, suspects, isSigned, leaves: this.#leaves }
   }
 
