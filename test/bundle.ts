@@ -30,13 +30,19 @@ export async function buildDebianPackage(): Promise<string> {
 }
 
 /**
- * Builds the program of an earlier revision from the git history, with the libraries that it had. It does so once, until `node_modules` is
- * removed. Returns the path of the file.
+ * Builds the program of an earlier revision from the git history, or another of its sources, with the libraries that it had. It does so once, until
+ * `node_modules` is removed. Returns the path of the file.
  */
-export async function bundleRevision(revision: string): Promise<string> {
+export async function bundleRevision(revision: string, source = 'cli/main'): Promise<string> {
   const directory = join(cache, `lampfield-${revision}`)
-  const outfile = join(directory, 'dist/cli/main.js')
+  const outfile = join(directory, `dist/${source}.js`)
   if (existsSync(outfile)) return outfile
+  if (!existsSync(join(directory, 'dist'))) unpack(revision, directory)
+  await build({ ...forNode, entryPoints: [join(directory, `src/${source}.ts`)], outfile })
+  return outfile
+}
+
+function unpack(revision: string, directory: string): void {
   mkdirSync(directory, { recursive: true })
   const run = (command: string): void => void execFileSync('sh', ['-c', command, 'sh', revision, directory], { cwd: root, stdio: 'pipe' })
   try {
@@ -47,6 +53,4 @@ export async function bundleRevision(revision: string): Promise<string> {
   }
   run('git archive "$1" package.json package-lock.json src | tar -x -C "$2"')
   run('cd "$2" && npm ci --omit=dev --ignore-scripts --prefer-offline --no-audit --no-fund')
-  await build({ ...forNode, entryPoints: [join(directory, 'src/cli/main.ts')], outfile })
-  return outfile
 }

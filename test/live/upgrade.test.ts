@@ -8,6 +8,8 @@ import { expect, test, type TestContext } from 'vitest'
 import { version } from '../../src/cluster/version.ts'
 import { ControlClient } from '../../src/control/client.ts'
 import type { DeviceState } from '../../src/index.ts'
+import { entityIdOf, VirtualCluster } from '../../src/testing.ts'
+import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 import { bundle, bundleRevision } from '../bundle.ts'
 import { cli } from '../cli/cli.ts'
 import { makeDirectory } from '../machine.ts'
@@ -200,4 +202,26 @@ test.for(['0348c29', 'c085828'])('a node of %s is not disturbed by shared texts,
   await until(async () => (await a.client.value('desk/104')) === undefined)
   await old.shows('Custom:job', 'INUSE')
   expect(await old.client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }, { verdict: 'agrees' }], alarms: [] })
+})
+
+test.for(['0348c29', 'c085828'])('a node of %s keeps no key that was withdrawn in a burst', async (revision) => {
+  const earlier = (await import(await bundleRevision(revision, 'index'))) as typeof import('../../src/index.ts')
+  for (let seed = 1; seed <= 10; seed += 1) {
+    const cluster = new VirtualCluster({ seed })
+    const [{ node: writer } = expect.unreachable()] = await cluster.add(1)
+    const network = new VirtualNetwork(cluster.hub, 'earlier')
+    const clock = network.clock({ clockOffsetMs: 0, workMs: 0 })
+    const reader = earlier.createNode({ name: 'earlier', entityId: entityIdOf(2), clock, network: () => network })
+    await cluster.letRun(reader.start())
+    await cluster.pass(3000)
+    for (let burst = 0; burst < 25; burst += 1) {
+      for (let change = 0; change < 300; change += 1) {
+        const [device, chance] = [`PJSIP/${Math.floor(cluster.random() * 500)}`, cluster.random()]
+        if (chance < 0.2) void writer.unset('device_state', device)
+        else void writer.set('device_state', device, chance < 0.6 ? 'INUSE' : 'NOT_INUSE')
+      }
+      await cluster.pass(50)
+      expect(reader.list('device_state'), `seed ${seed}, burst ${burst}`).toEqual(writer.list('device_state'))
+    }
+  }
 })

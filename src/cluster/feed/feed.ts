@@ -9,7 +9,7 @@ import type { EntityId } from '../../model/entity-id.ts'
 import type { Identity } from '../network/identity.ts'
 import { Head, type Message } from './messages.ts'
 import { backlogMax, fill, hasRoom, Outbox } from './outbox.ts'
-import { chain, deleted, emptyHash, Segment, type Change, type Key, type Stored } from './segment.ts'
+import { chain, deleted, emptyHash, idOf, Segment, type Change, type Key, type Stored } from './segment.ts'
 
 /** The key of a node's description in its own feed. It is not an entry of a channel. */
 export const descriptionKey = ['$node', 'description'] as const
@@ -171,7 +171,7 @@ export class OwnFeed extends Feed {
     const updates: Uint8Array[] = []
     const changes = this.#outbox.take({ ...commitMax })
     if (changes.length > 0 && this.old === undefined && this.current.needsCompaction) {
-      ;[this.old, this.current] = [this.current, new Segment(this.length)]
+      ;[this.old, this.current] = [this.current, new Segment(this.length, this.current.deletions)]
       this.#uncopied = this.old.keys()
     }
     let written = 0
@@ -337,5 +337,3 @@ function readEntry(text: string | undefined): Stored | undefined {
     return undefined
   }
 }
-
-const idOf = ({ channel, key }: Key): string => `${channel}\0${key}`

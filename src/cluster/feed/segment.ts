@@ -12,6 +12,8 @@ export interface Key {
   readonly key: string
 }
 
+export const idOf = ({ channel, key }: Key): string => `${channel}\0${key}`
+
 /** The new JSON text of a key. */
 export interface Change extends Key {
   readonly text: string
@@ -38,8 +40,15 @@ export class Segment {
   #writeCount = 0
   hash: Uint8Array = emptyHash
 
+  /** The keys that the author has written as deleted. */
+  readonly deletions = new Set<string>()
+
   /** `start` is the number of updates in the feed before this segment. */
-  constructor(readonly start: number) {}
+  constructor(
+    readonly start: number,
+    /** Those of the segment before. */
+    readonly earlierDeletions: ReadonlySet<string> = new Set(),
+  ) {}
 
   get length(): number {
     return this.start + this.#count
@@ -68,16 +77,24 @@ export class Segment {
     let update = emptyHash
     this.#document.once('update', (bytes: Uint8Array) => (update = bytes))
     this.#document.transact(() => {
-      for (const { channel, key, text } of changes) {
-        const map = this.#mapOf(channel)
-        this.#liveCount += Number(text !== deleted) - Number(Boolean(map.get(key)))
-        // Yjs reserves much memory for each array and object that it reads. A text takes little.
-        map.set(key, text)
-        this.#writeCount += 1
-      }
+      for (const change of changes) this.#set(change)
     })
     this.#append(update)
     return update
+  }
+
+  #set(change: Change): void {
+    const { key, text } = change
+    const map = this.#mapOf(change.channel)
+    const before = map.get(key)
+    this.#liveCount += Number(text !== deleted) - Number(Boolean(before))
+    this.#writeCount += 1
+    // Release 0.2 overlooks a change to the text that the key has in the segment before. Here no older value must be hidden, so the key can go.
+    if (text === deleted && Boolean(before) && this.earlierDeletions.has(idOf(change))) return map.delete(key)
+    if (text === deleted) this.deletions.add(idOf(change))
+    else if (before === deleted) this.deletions.delete(idOf(change))
+    // Yjs reserves much memory for each array and object that it reads. A text takes little.
+    map.set(key, text)
   }
 
   /** Applies an update of the author. Returns the keys that it wrote and whether all are new in this segment, or undefined when it is malformed. */
