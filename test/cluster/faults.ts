@@ -77,8 +77,8 @@ const faults: readonly Fault[] = [
   {
     name: 'only the last value of a message is published',
     invariant: 8,
-    find: 'last === undefined || last.has(id)',
-    replace: 'last === undefined',
+    find: 'before?.transaction === this.#transaction',
+    replace: 'false',
   },
   {
     name: 'missing updates are not fetched',
@@ -107,8 +107,8 @@ const faults: readonly Fault[] = [
   {
     name: 'feeds that change places are computed one after the other',
     invariant: 10,
-    find: 'this.#changing.length === 0 ? [feed] : [feed, ...this.#changing]',
-    replace: '[feed]',
+    find: 'this.#changing.length === 0 ? feed.alone : [feed, ...this.#changing]',
+    replace: 'feed.alone',
   },
   {
     name: 'an acknowledged value is not on disk',
@@ -119,8 +119,8 @@ const faults: readonly Fault[] = [
   {
     name: 'names that do not exist any more count as entries',
     invariant: 7,
-    find: 'this.#liveCount += Number(text !== deleted) - Number(Boolean(map.get(key)))',
-    replace: 'this.#liveCount += Number(!map.has(key))',
+    find: 'this.#liveCount += Number(text !== deleted) - Number(Boolean(before))',
+    replace: 'this.#liveCount += Number(before === undefined)',
   },
   {
     name: 'a new server does not get the values that outlived their servers',

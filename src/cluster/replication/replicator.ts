@@ -12,9 +12,10 @@ import type { Replica } from './replica.ts'
 
 /**
  * Each message takes some 0.5 ms of processor time here, and as much on every other node. So a node sends one in `ms` on average. After a pause it
- * can send `ahead` more at once, since a call changes several lamps.
+ * can send `ahead` more at once, since a call changes several lamps. Messages with many changes show a busy server, which needs
+ * the processor itself: each change adds `changeMs`, up to `maxMs`.
  */
-const pace = { ms: 10, ahead: 3 }
+const pace = { ms: 10, ahead: 3, changeMs: 1, maxMs: 30 }
 /** A turn of the event loop that brings so many changes is part of a burst. */
 const burstChanges = 100
 /** Larger messages are published without their updates. Each receiver then fetches them at its own pace. */
@@ -110,7 +111,8 @@ export class Replicator {
   commit(): void {
     this.#isCommitDue = false
     const now = this.clock.now()
-    this.#pacedUntil = Math.min(Math.max(this.#pacedUntil, now), now + pace.ahead * pace.ms) + pace.ms
+    const shareMs = Math.min(pace.maxMs, pace.ms + pace.changeMs * Math.max(0, this.own.waitingCount - 1))
+    this.#pacedUntil = Math.min(Math.max(this.#pacedUntil, now), now + pace.ahead * pace.ms) + shareMs
     if (!this.isPublishing) return
     this.#publish(this.own.commit(this.head()))
     if (!this.own.hasChanges) return
