@@ -3,7 +3,7 @@ import { has } from '../test/machine.ts'
 import type { ManagerMessage } from '../test/pbx/manager.ts'
 import { plain } from '../test/pbx/plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from '../test/pbx/server.ts'
-import { programOf } from './cluster.ts'
+import { cpuMs, programOf } from './cluster.ts'
 import type { Bench, Suite } from './suite.ts'
 
 /** How two Asterisk servers share their states, by the name of the row. */
@@ -110,15 +110,21 @@ async function measure(bench: Bench, way: string, a: PbxServer, b: PbxServer): P
   // The first ones run code that is not compiled yet.
   bench.add('single change (ms)', way, ...times.slice(100))
 
-  for (let run = 0; run < 5; run += 1) {
+  // In the first run V8 compiles the code, on the same cores.
+  for (let run = 0; run <= 5; run += 1) {
     bench.progress(`${way}: 1,000 changes a second`)
-    const startedAt = now()
+    const [startedAt, asteriskMs, nodeMs] = [now(), cpuMs('asterisk'), cpuMs('node')]
     for (let sent = 0; sent < 10_000;) {
       const due = Math.min(10_000, now() - startedAt)
       for (; sent < due; sent += 1) set(a, nameOf(sent % 1000), sent % 2000 < 1000 ? 'INUSE' : 'NOT_INUSE')
       await sleep(5)
     }
-    bench.add('behind after 10 s of 1,000 changes/s (ms)', way, await change(`Custom:last${run}`, 'INUSE'))
+    const behindMs = await change(`Custom:last${run}`, 'INUSE')
+    bench.add(run === 0 ? 'behind after the first 10 s of 1,000 changes/s (ms)' : 'behind after each further 10 s (ms)', way, behindMs)
+    if (run === 0) continue
+    const percent = (ms: number): number => (100 * ms) / (now() - startedAt)
+    bench.add('meanwhile both Asterisks (% of a core)', way, percent(cpuMs('asterisk') - asteriskMs))
+    if (way === 'through Lampfield') bench.add('meanwhile both nodes (% of a core)', way, percent(cpuMs('node') - nodeMs))
   }
 
   for (const count of [1000, 6000]) {

@@ -55,10 +55,11 @@ export async function buildLampfield(checkout: string, name: string): Promise<st
 /** It finds `package.json` two directories above itself. */
 export const programOf = (lampfield: string): string => lampfield.replace('lampfield-bench/', 'lampfield-bench-')
 
-/** The processor time of all threads that the bench has started, daemons among them, in milliseconds. */
-export function cpuMs(): number {
+/** The processor time of all threads that the bench has started, daemons among them, in milliseconds. With a name, of this program only. */
+export function cpuMs(program?: string): number {
   const ofProcess = (pid: string): number[] => {
     try {
+      if (program !== undefined && readFileSync(`/proc/${pid}/comm`, 'latin1').trim() !== program) return []
       return readdirSync(`/proc/${pid}/task`).map((task) =>
         Number(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'latin1').split(' ')[0]),
       )

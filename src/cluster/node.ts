@@ -1,36 +1,22 @@
-/** The node, as programs use it. It puts the parts of the engine together, and starts and stops them. */
-import { resolve } from 'node:path'
-import { isLasting, keyFaultOf, type AnyChannel, type ChannelReference, type SummaryOf, type ValueOf } from '../model/channel.ts'
+/** The node, as programs use it: it checks their arguments, starts and stops the engine, and delivers its events. */
+import { isLasting, keyFaultOf, type ChannelReference, type SummaryOf, type ValueOf } from '../model/channel.ts'
 import type { ClusterState } from '../model/cluster-state.ts'
-import { derivedEntityId, parseEntityId, type EntityId } from '../model/entity-id.ts'
+import { parseEntityId, type EntityId } from '../model/entity-id.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
 import { matcher } from '../model/name.ts'
 import { copyOf, publishable } from '../model/value.ts'
-import { parsePeer } from './network/address.ts'
-import { every, onAbort, pause, type Cancel } from './environment.ts'
+import { Engine, type Audience, type Role } from './engine.ts'
+import { every, onAbort, pause } from './environment.ts'
 import { TypedEventTarget, type ListenerOptions, type NodeEvent } from './event-target.ts'
-import { Expiries, expiryOf, remainingMs, type Lifetime } from './expiry.ts'
-import { interfaceEntityId } from './network/identity.ts'
-import { Inspector, isNamed, type Alarm } from './inspector.ts'
-import { Libp2pNetwork } from './network/libp2p-network.ts'
-import type { Description, Member } from './membership/member.ts'
-import type { Network } from './network/network.ts'
-import { NodeStore } from './storage/node-store.ts'
-import { readOptions, type NodeOptions, type OpenChannel, type Settings } from './options.ts'
-import { OwnFeed } from './feed/feed.ts'
-import { Diagnosis } from './membership/diagnosis.ts'
-import { Dialler } from './membership/dialler.ts'
-import { hasEnded, type FailureDetector, type MemberStatus } from './membership/failure-detector.ts'
-import { Memberlist } from './membership/memberlist.ts'
-import { AntiEntropy } from './replication/anti-entropy.ts'
-import { hasRoom, isFarFromFull } from './replication/entry-limit.ts'
-import { handOver } from './replication/hand-over.ts'
-import { keysOnlyOf, tidyUnset } from './replication/lasting.ts'
-import { describeSite } from './membership/sites.ts'
-import { Readiness } from './readiness.ts'
-import { Replica } from './replication/replica.ts'
-import { Replicator } from './replication/replicator.ts'
+import { expiryOf } from './expiry.ts'
 import type { Stored } from './feed/segment.ts'
+import { isNamed } from './inspector.ts'
+import { hasEnded } from './membership/failure-detector.ts'
+import { parsePeer } from './network/address.ts'
+import { readOptions, type NodeOptions, type OpenChannel, type Settings } from './options.ts'
+import { handOver } from './replication/hand-over.ts'
+import { keysOnlyOf } from './replication/lasting.ts'
+import { NodeStore } from './storage/node-store.ts'
 import type { ChangeEvent, ChannelEvents, ChannelView, CheckReport, EntryView, Explanation } from './views.ts'
 import type { MemberView, NodeEvents, RoundTripReport, ValueView } from './views.ts'
 import { Watch, type WatchedChange } from './watch.ts'
@@ -92,26 +78,6 @@ export interface LeaderOptions {
   readonly servers?: number
 }
 
-/** What there is only while the node runs. */
-interface Running {
-  entity: EntityId
-  incarnation: number
-  readonly store: NodeStore
-  readonly network: Network
-  readonly memberlist: Memberlist
-  readonly detector: FailureDetector
-  readonly dialler: Dialler
-  readonly diagnosis: Diagnosis
-  readonly replica: Replica
-  readonly replicator: Replicator
-  readonly antiEntropy: AntiEntropy
-  readonly readiness: Readiness
-  readonly inspector: Inspector
-  readonly expiries: Expiries
-  /** Aborted when the node stops. */
-  readonly ending: AbortController
-}
-
 const returnMaxMs = 60_000
 /** Between two tests of `until`, and between two comparisons of `settled`. */
 const testPauseMs = 250
@@ -123,20 +89,16 @@ const testPauseMs = 250
 export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposable {
   #settings: Settings
   #status: NodeStatus = 'idle'
-  #running: Running | undefined
+  /** Only while the node runs. */
+  #engine: Engine | undefined
   /** With the changes that each one reports. */
   readonly #watches = new Map<Watch, (change: ChangeEvent) => boolean>()
-  /** The last reported status of each entity, and the present alarms by their sentences. */
-  readonly #reported = new Map<EntityId, MemberStatus>()
-  #alarms = new Map<string, Alarm>()
-  #isStandby = false
-  #facts = (): Readonly<Record<string, string>> => ({})
-  /** Events that listeners have caused, which wait for the present one. */
+  readonly #role: Role = { isStandby: false, facts: () => ({}) }
   #isEmitting = false
+  /** Events that listeners have caused, which wait for the present one. */
   readonly #events: (readonly [name: keyof NodeEvents, detail: any])[] = []
   /** The last start or stop, while it is under way. */
   #turn: Promise<void> | undefined
-  #cancelMaintenance: Cancel = () => {}
 
   constructor(options: NodeOptions = {}) {
     super()
@@ -168,7 +130,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
 
   /** The peer ID. Each start makes a new one. */
   get peer(): string {
-    return this.#active.replicator.own.peer
+    return this.#active.replica.own.peer
   }
 
   /** Own multiaddresses. Another node can have them in its option `peers`. */
@@ -217,18 +179,29 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   async #begin({ signal, prepare }: StartOptions): Promise<void> {
     this.#status = 'starting'
     try {
-      const running = (this.#running = this.#create(await NodeStore.open(this.#settings)))
-      await this.#restore(running)
+      const audience: Audience = { emit: this.emit.bind(this), hasListeners: this.hasListeners.bind(this) }
+      const store = await NodeStore.open(this.#settings)
+      const engine = (this.#engine = new Engine(this.#settings, store, this.#role, audience))
+      await engine.restore()
       await prepare?.()
-      if (signal?.aborted !== true) await this.#join(running)
-      running.readiness.startedAt = this.#settings.clock.now()
+      if (signal?.aborted !== true) await engine.join()
+      engine.readiness.startedAt = this.#settings.clock.now()
       if (signal?.aborted === true) throw aborted(signal)
       this.#status = 'running'
-      this.#settings.log.info(`${this.name} joined the cluster ${this.cluster} as ${running.entity}`, { addresses: this.addresses() })
+      this.#settings.log.info(`${this.name} joined the cluster ${this.cluster} as ${engine.entity}`, { addresses: this.addresses() })
     } catch (error) {
       await this.#end(0)
       throw error
     }
+  }
+
+  async #end(returnMs: number): Promise<void> {
+    const engine = this.#engine
+    for (const watch of this.#watches.keys()) watch.end()
+    await engine?.leave(returnMs)
+    this.#engine = undefined
+    await engine?.store.close()
+    this.#status = 'stopped'
   }
 
   /**
@@ -242,7 +215,7 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     value: ValueOf<Reference>,
     options: SetOptions = {},
   ): Promise<void> {
-    const { replica, store } = this.#active
+    const engine = this.#active
     const { kept = true, time, signal } = options
     const { channel } = this.#published(reference)
     const fault = keyFaultOf(channel, key)
@@ -250,64 +223,23 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     const published = publishable(channel, value)
     const expiry = expiryOf(options, this.#settings.clock)
     if (signal?.aborted === true) throw aborted(signal)
-    this.#demandRoom(channel, key)
-    const entry: Stored = [published, time ?? Math.max(this.#settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)]
-    this.#write(channel, key, entry, options)
-    if (store.keeps(channel, key)) await store.keepEntry(channel, key, kept ? entry : undefined, expiry)
-  }
-
-  #demandRoom(channel: AnyChannel, key: string): void {
-    const { memberlist, replica, inspector } = this.#active
-    const { entriesMax } = this.#settings
-    if (isFarFromFull(memberlist.all(), entriesMax) || replica.own.get(channel.name, key) !== undefined) return
-    if (hasRoom(memberlist.self, memberlist.live(), entriesMax, replica.states.get(channel.name)?.newest(key) !== undefined)) return
-    inspector.refusedName ??= key
-    throw new LampfieldError('limit-reached', `this server cannot add ${key}: the cluster has too many entries (entries_max)`)
+    engine.demandRoom(channel, key)
+    const entry: Stored = [published, time ?? engine.nextTime(channel, key)]
+    engine.write(channel, key, entry, options)
+    if (engine.store.keeps(channel, key)) await engine.store.keepEntry(channel, key, kept ? entry : undefined, expiry)
   }
 
   /** Withdraws this node's value of a key, and the value of all nodes if it is a lasting key. Returns whether there was one. */
   async unset(reference: ChannelReference, key: string): Promise<boolean> {
     // Handlers of connections that close often run after the node has stopped.
     if (this.#status === 'stopped') return false
-    const { replica, replicator, store } = this.#active
-    const { channel } = this.#published(reference)
-    if (isLasting(channel, key)) {
-      if (replica.states.get(channel.name)?.get(key) === undefined) return false
-      // The other nodes remember this entry too, so that no older value returns.
-      const entry: Stored = [null, Math.max(this.#settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)]
-      this.#write(channel, key, entry)
-      await store.keepEntry(channel, key, entry)
-      return true
-    }
-    if (replicator.own.get(channel.name, key) === undefined) return false
-    this.#write(channel, key, undefined)
-    await store.keepEntry(channel, key, undefined)
-    return true
-  }
-
-  #write(channel: AnyChannel, key: string, entry: Stored | undefined, lifetime?: Lifetime): void {
-    const { replica, replicator, expiries, entity } = this.#active
-    expiries.watch(channel.name, key, lifetime, () => this.#expire(channel, key))
-    replicator.set(channel.name, key, entry)
-    // The feed of a standby does not count. A lasting value needs none: nodes pass it on like that of a dead server.
-    if (entry !== undefined && this.#isStandby) replica.states.get(channel.name)!.remember(key, { entity, value: entry[0], time: entry[1] })
-  }
-
-  #expire(channel: AnyChannel, key: string): void {
-    const { replica, expiries, readiness } = this.#active
-    if (isLasting(channel, key)) {
-      // Only a node that has joined knows whether another one has set the key since.
-      if (!readiness.hasJoined()) return expiries.watch(channel.name, key, { ttlMs: testPauseMs }, () => this.#expire(channel, key))
-      if (!replica.states.get(channel.name)!.hasNewest(replica.own, key)) return
-    }
-    // The node reports the trouble with its disk, and tries again.
-    this.unset(channel, key).catch(() => {})
+    return this.#active.withdraw(this.#published(reference).channel, key)
   }
 
   /** What this node itself set for a key, also in a channel that it only publishes. */
   own<Reference extends ChannelReference>(reference: Reference, key: string): ValueOf<Reference> | undefined {
     const { channel } = this.#channel(reference)
-    const [value] = this.#active.replicator.own.get(channel.name, key) ?? []
+    const [value] = this.#active.replica.own.get(channel.name, key) ?? []
     return (value === null && isLasting(channel, key) ? undefined : copyOf(value)) as ValueOf<Reference> | undefined
   }
 
@@ -449,13 +381,12 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
    * it is a member as before. Returns whether such a server was known. Rejects with `invalid-argument` when it is alive.
    */
   async forget(server: string): Promise<boolean> {
-    const running = this.#active
-    const { memberlist, replica } = running
+    const { memberlist, replica } = this.#active
     const named = memberlist.all().filter((member) => isNamed(member, server))
     const ended = named.filter(hasEnded)
     if (ended.length === 0 && named.length > 0) throw invalid(`${server} is alive: stop its node first`)
     for (const member of ended) memberlist.forget(member)
-    this.#describe(running)
+    this.#active.describe()
     const [entities, live] = [ended.map(({ feed }) => feed.entity), memberlist.live().map(({ feed }) => feed)]
     for (const state of replica.states.values()) {
       if (state.channel.isForgottenWithServer !== true || !this.#channel(state.channel).publish) continue
@@ -465,19 +396,19 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   }
 
   channels(): ChannelView[] {
-    return this.#active.inspector.channels(this.#roles())
+    return this.#active.inspector.channels(this.#active.roles())
   }
 
   /** Counters and gauges by name. */
   stats(): Readonly<Record<string, number>> {
-    const { memberlist, replica, network } = this.#active
+    const { memberlist, replica, network, alarmCount } = this.#active
     const members = memberlist.all()
     return {
       members_alive: members.filter(({ status }) => status === 'alive').length,
       connections: memberlist.connections().length,
       entries: members.reduce((sum, { feed, entries }) => sum + (feed.isActive ? entries : 0), 0),
       own_entries: replica.own.entryCount,
-      alarms: this.#alarms.size,
+      alarms: alarmCount,
       ...network.stats(),
     }
   }
@@ -505,13 +436,13 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
   /** Replaces the option `peers`. Connections stay as they are. */
   usePeers(peers: readonly string[]): void {
     this.#settings = { ...this.#settings, peers: peers.map(parsePeer) }
-    this.#active.dialler.setSeeds(this.#settings.peers)
+    this.#active.usePeers(this.#settings.peers)
   }
 
   /** Tells the other nodes of the program around this one, such as the address of its page: see `members()`. It is asked at each heartbeat. */
   introduce(facts: () => Readonly<Record<string, string>>): void {
-    this.#facts = facts
-    this.#describe(this.#active)
+    this.#role.facts = facts
+    this.#active.describe()
   }
 
   /**
@@ -519,17 +450,17 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
    * too, or has ended, and the two cause no alarm. To start as the standby, call it in `prepare`.
    */
   standBy(isStandby: boolean): void {
-    this.#isStandby = isStandby
-    this.#describe(this.#active)
+    this.#role.isStandby = isStandby
+    this.#active.describe()
   }
 
   /** Continues as another entity, for a node that learns its entity ID only while it runs. */
   async useEntity(entity: EntityId): Promise<void> {
-    const running = this.#active
-    running.entity = parseEntityId(entity)
-    this.#describe(running)
+    const engine = this.#active
+    engine.entity = parseEntityId(entity)
+    engine.describe()
     // The node reports the trouble with its disk, and tries again.
-    await running.store.keepEntity(running.entity).catch(() => {})
+    await engine.store.keepEntity(engine.entity).catch(() => {})
   }
 
   /**
@@ -568,14 +499,14 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
 
   #deliver(name: keyof NodeEvents, detail: any): void {
     // Long work can go on for a moment after the node has stopped.
-    if (this.#running === undefined) return
+    if (this.#engine === undefined) return
     super.emit(name, detail)
     if (name === 'change' && this.#watches.size > 0)
       for (const [watch, isWatched] of this.#watches) if (isWatched(detail)) watch.push(detail)
   }
 
-  get #active(): Running {
-    if (this.#running !== undefined) return this.#running
+  get #active(): Engine {
+    if (this.#engine !== undefined) return this.#engine
     throw new LampfieldError('not-running', `the node is ${this.#status}: start it first`)
   }
 
@@ -598,192 +529,6 @@ export class Node extends TypedEventTarget<NodeEvents> implements AsyncDisposabl
     const { channel, subscribe } = this.#channel(reference)
     if (subscribe) return replica.states.get(channel.name)!
     throw new LampfieldError('channel-closed', `this node does not subscribe to the channel ${channel.name}`)
-  }
-
-  #create(store: NodeStore): Running {
-    const { identity, clock, heartbeatMs, entriesMax, channels, mdns } = this.#settings
-    const network = this.#settings.network?.() ?? new Libp2pNetwork(this.#settings)
-    const own = new OwnFeed(identity())
-    const memberlist = new Memberlist(own, network, clock, heartbeatMs, (member) => {
-      replica.activate()
-      this.#reportMember(member)
-      if (member.status === 'suspect' && member.health.accusers.has(own.peer)) replicator.commitSoon()
-    })
-    const { detector } = memberlist
-    const dialler = new Dialler(memberlist, detector, network, clock)
-    const diagnosis = new Diagnosis(memberlist, dialler, network, clock, mdns !== false, Object.values(store.far))
-    const replica: Replica = new Replica(own, memberlist, clock, {
-      entriesMax,
-      channels: [...channels.values()].map(({ channel }) => channel),
-      onEntry: (channel, key, entity, entry) => {
-        if (this.hasListeners('entry') && channels.get(channel)!.subscribe)
-          this.emit('entry', { channel, key, entity, value: copyOf(entry?.value), time: entry?.time ?? clock.wallMs() })
-      },
-      onChange: (channel, key, before, after, by) => {
-        if (channels.get(channel)!.subscribe) this.emit('change', { channel, key, before, after: copyOf(after), by })
-      },
-      onNewest: (channel, key) => {
-        const state = replica.states.get(channel)!
-        // What this node publishes itself is on disk already.
-        if (!state.hasNewest(own, key)) store.keepNewest(state.channel, key, state.newest(key))
-      },
-      onDescription: (member) => {
-        dialler.wake()
-        this.#reportMember(member)
-      },
-      onMissing: (peer) => antiEntropy.fetch(peer),
-      onFeedEnded: () => antiEntropy.compareSoon(),
-    })
-    const replicator = new Replicator(own, replica, memberlist, detector, network, clock)
-    const antiEntropy = new AntiEntropy(replica, replicator, memberlist, network, clock)
-    const readiness = new Readiness(memberlist, dialler, antiEntropy, store, clock)
-    const inspector = new Inspector(
-      replica,
-      memberlist,
-      antiEntropy,
-      diagnosis,
-      store,
-      clock,
-      !this.keyed && this.#settings.admit !== 'known',
-    )
-    const parts = { store, network, memberlist, detector, dialler, diagnosis, replica, replicator, antiEntropy, readiness, inspector }
-    return { ...parts, expiries: new Expiries(clock), entity: '', incarnation: 0, ending: new AbortController() }
-  }
-
-  async #join(running: Running): Promise<void> {
-    const { network, memberlist, detector, dialler, diagnosis, replicator, antiEntropy } = running
-    await replicator.prepare()
-    await network.start(replicator.own.identity, {
-      onMessage: (data, neighbour) => replicator.hear(data, neighbour),
-      onRequest: (peer, data) => antiEntropy.respond(peer, data),
-      onConnect: (peer, handshakeMs) => {
-        memberlist.connected(peer, handshakeMs)
-        antiEntropy.fetch(peer)
-        // The servers behind a far one have missed this node for long.
-        if (memberlist.get(peer).health.link!.isFar) replicator.commitSoon()
-      },
-      onDisconnect: (peer, host) => {
-        memberlist.disconnected(peer, host)
-        dialler.wake()
-      },
-      onDiscover: (peer, addresses) => dialler.found(peer, addresses),
-      onGreeting: (peer, isAck, roundTripMs) => memberlist.hearProbe(peer, isAck, roundTripMs),
-      onData: (peer) => detector.heardData(peer),
-      onObstacle: (obstacle) => diagnosis.note(obstacle),
-      knownAddresses: () => [
-        ...this.#settings.peers,
-        ...running.store.addresses,
-        ...memberlist.all().flatMap(({ addresses, description }) => [...addresses, ...(description?.addresses ?? [])]),
-      ],
-    })
-    replicator.isPublishing = true
-    this.#maintain(running)
-    detector.start()
-    dialler.start()
-    replicator.commit()
-  }
-
-  /** Continues with what the data directory holds. */
-  async #restore(running: Running): Promise<void> {
-    const { store, dialler, replica, replicator } = running
-    const { entityId, dataDirectory, clock, peers, channels } = this.#settings
-    const machine = interfaceEntityId() ?? replicator.own.peer
-    const seed = dataDirectory === undefined ? replicator.own.peer : `${machine} ${resolve(dataDirectory)}`
-    running.entity = entityId ?? store.entity ?? derivedEntityId(seed)
-    running.incarnation = Math.max(clock.wallMs(), store.incarnation + 1)
-    await store.begin(running.entity, running.incarnation)
-    this.#describe(running)
-    for (const { channel, key, entry } of store.takeNewest()) replica.states.get(channel)?.remember(key, entry)
-    const own = store.takeEntries((channel) => channels.get(channel)?.publish === true)
-    for (const { channel: name, key, entry, expiry } of own) {
-      const { channel } = channels.get(name)!
-      const ttlMs = expiry && remainingMs(expiry, clock)
-      if (ttlMs === 0 && !isLasting(channel, key)) store.keepEntry(channel, key, undefined).catch(() => {})
-      else this.#write(channel, key, entry, { ttlMs })
-    }
-    dialler.setSeeds(peers, store.addresses)
-  }
-
-  async #end(returnMs: number): Promise<void> {
-    const running = this.#running
-    running?.ending.abort()
-    running?.expiries.close()
-    for (const watch of this.#watches.keys()) watch.end()
-    running?.replicator.stop(returnMs)
-    this.#cancelMaintenance()
-    for (const part of [running?.antiEntropy, running?.detector, running?.dialler]) part?.stop()
-    await running?.network.stop()
-    this.#running = undefined
-    await running?.store.close()
-    this.#reported.clear()
-    this.#alarms.clear()
-    this.#status = 'stopped'
-  }
-
-  #roles(): Description['channels'] {
-    return [...this.#settings.channels.values()].map((open) => ({ ...open, channel: open.channel.name }))
-  }
-
-  #describe({ memberlist, replicator, network, entity, incarnation }: Running): void {
-    const { entityId, storage, dataDirectory, heartbeatMs } = this.#settings
-    const forgets = memberlist.forgotten()
-    // Without any of these, the next start is another entity.
-    const isTemporary = entityId === undefined && storage === undefined && dataDirectory === undefined
-    const [channels, addresses, facts] = [this.#roles(), network.addresses(), this.#facts()]
-    const about = {
-      entity,
-      name: this.name,
-      incarnation,
-      channels,
-      addresses,
-      facts,
-      isTemporary,
-      ...(this.#isStandby && { isStandby: true }),
-      heartbeatMs,
-      ...describeSite(memberlist.self, memberlist.live()),
-    }
-    replicator.describe(forgets.length === 0 ? about : { ...about, forgets })
-  }
-
-  /** It has a timer of its own, because a node that publishes changes all the time sends no heartbeats. */
-  #maintain(running: Running): void {
-    const { store, memberlist, replica, replicator, antiEntropy, incarnation } = running
-    this.#cancelMaintenance = this.#settings.clock.after(memberlist.heartbeatMs, () => this.#maintain(running))
-    this.#describe(running)
-    this.#reportAlarms(running)
-    store.retry(incarnation)
-    tidyUnset(replica.states, replicator, store, this.#settings.clock)
-    const known = new Set(memberlist.all().map(({ feed }) => feed.entity))
-    for (const entity of this.#reported.keys()) if (!known.has(entity)) this.#reported.delete(entity)
-    store.keepAddresses(memberlist.connections().flatMap(({ description }) => description?.addresses ?? []))
-    running.readiness.keepFar()
-    antiEntropy.tick()
-  }
-
-  #reportMember({ feed, description }: Member): void {
-    const running = this.#running
-    if (running === undefined || description === undefined || feed.entity === running.entity) return
-    const { entity, name } = description
-    const [from, to] = [this.#reported.get(entity), running.inspector.entityStatus(entity)]
-    if (to === undefined || to === from) return
-    this.#reported.set(entity, to)
-    this.#settings.log[to === 'suspect' ? 'debug' : 'info'](`${name} is ${to}`, { entity })
-    this.emit('member', { entity, name, from, to })
-  }
-
-  #reportAlarms({ inspector }: Running): void {
-    const before = this.#alarms
-    this.#alarms = new Map(inspector.alarms().map((alarm) => [alarm.sentence, alarm]))
-    for (const alarm of this.#alarms.values()) {
-      if (before.has(alarm.sentence)) continue
-      this.#settings.log.warn(alarm.sentence)
-      this.emit('alarm', { ...alarm, phase: 'begun' })
-    }
-    for (const alarm of before.values()) {
-      if (this.#alarms.has(alarm.sentence)) continue
-      this.#settings.log.info(`This is over: ${alarm.sentence}`)
-      this.emit('alarm', { ...alarm, phase: 'over' })
-    }
   }
 }
 

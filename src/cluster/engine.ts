@@ -1,0 +1,311 @@
+/** One run of a node, from its start to its stop: it puts the parts together, writes the own entries, and reports what happens. */
+import { resolve } from 'node:path'
+import { isLasting, type AnyChannel } from '../model/channel.ts'
+import { derivedEntityId, type EntityId } from '../model/entity-id.ts'
+import { LampfieldError } from '../model/error.ts'
+import { copyOf } from '../model/value.ts'
+import type { Cancel } from './environment.ts'
+import { Expiries, remainingMs, type Lifetime } from './expiry.ts'
+import { OwnFeed } from './feed/feed.ts'
+import type { Stored } from './feed/segment.ts'
+import { Inspector, type Alarm } from './inspector.ts'
+import { Diagnosis } from './membership/diagnosis.ts'
+import { Dialler } from './membership/dialler.ts'
+import type { MemberStatus } from './membership/failure-detector.ts'
+import type { Description, Member } from './membership/member.ts'
+import { Memberlist } from './membership/memberlist.ts'
+import { describeSite } from './membership/sites.ts'
+import { interfaceEntityId } from './network/identity.ts'
+import { Libp2pNetwork } from './network/libp2p-network.ts'
+import type { Network } from './network/network.ts'
+import type { Settings } from './options.ts'
+import { Readiness } from './readiness.ts'
+import { AntiEntropy } from './replication/anti-entropy.ts'
+import { hasRoom, isFarFromFull } from './replication/entry-limit.ts'
+import { tidyUnset } from './replication/lasting.ts'
+import { Replica } from './replication/replica.ts'
+import { Replicator } from './replication/replicator.ts'
+import type { NodeStore } from './storage/node-store.ts'
+import type { NodeEvents } from './views.ts'
+
+/** What the program has told its node. It outlasts a run. */
+export interface Role {
+  isStandby: boolean
+  facts: () => Readonly<Record<string, string>>
+}
+
+/** Where the events of a run go. */
+export interface Audience {
+  emit<Name extends keyof NodeEvents>(name: Name, detail: NodeEvents[Name]): void
+  hasListeners(name: keyof NodeEvents): boolean
+}
+
+/** A lasting value that has expired waits in steps of this time until the node has joined. */
+const joinPauseMs = 250
+
+export class Engine {
+  entity: EntityId = ''
+  readonly network: Network
+  readonly memberlist: Memberlist
+  readonly replica: Replica
+  readonly antiEntropy: AntiEntropy
+  readonly readiness: Readiness
+  readonly inspector: Inspector
+  /** Aborted when the node begins to stop. */
+  readonly ending: AbortController = new AbortController()
+  readonly #dialler: Dialler
+  readonly #diagnosis: Diagnosis
+  readonly #replicator: Replicator
+  readonly #expiries: Expiries
+  #peers: readonly string[]
+  #incarnation = 0
+  #hasLeft = false
+  /** The last reported status of each entity, and the present alarms by their sentences. */
+  readonly #reported = new Map<EntityId, MemberStatus>()
+  #alarms = new Map<string, Alarm>()
+  #cancelMaintenance: Cancel = () => {}
+
+  constructor(
+    readonly settings: Settings,
+    readonly store: NodeStore,
+    readonly role: Readonly<Role>,
+    readonly audience: Audience,
+  ) {
+    const { identity, clock, heartbeatMs, entriesMax, channels, mdns } = settings
+    const network = (this.network = settings.network?.() ?? new Libp2pNetwork(settings))
+    const own = new OwnFeed(identity())
+    const memberlist = (this.memberlist = new Memberlist(own, network, clock, heartbeatMs, (member) => {
+      this.replica.activate()
+      this.#reportMember(member)
+      if (member.status === 'suspect' && member.health.accusers.has(own.peer)) this.#replicator.commitSoon()
+    }))
+    this.#peers = settings.peers
+    this.#dialler = new Dialler(memberlist, memberlist.detector, network, clock)
+    this.#diagnosis = new Diagnosis(memberlist, this.#dialler, network, clock, mdns !== false, Object.values(store.far))
+    this.replica = new Replica(own, memberlist, clock, {
+      entriesMax,
+      channels: [...channels.values()].map(({ channel }) => channel),
+      onEntry: (channel, key, entity, entry) => {
+        if (audience.hasListeners('entry') && channels.get(channel)!.subscribe)
+          audience.emit('entry', { channel, key, entity, value: copyOf(entry?.value), time: entry?.time ?? clock.wallMs() })
+      },
+      onChange: (channel, key, before, after, by) => {
+        if (channels.get(channel)!.subscribe) audience.emit('change', { channel, key, before, after: copyOf(after), by })
+      },
+      onNewest: (channel, key) => {
+        const state = this.replica.states.get(channel)!
+        // What this node publishes itself is on disk already.
+        if (!state.hasNewest(own, key)) store.keepNewest(state.channel, key, state.newest(key))
+      },
+      onDescription: (member) => {
+        this.#dialler.wake()
+        this.#reportMember(member)
+      },
+      onMissing: (peer) => this.antiEntropy.fetch(peer),
+      onFeedEnded: () => this.antiEntropy.compareSoon(),
+    })
+    this.#replicator = new Replicator(own, this.replica, memberlist, memberlist.detector, network, clock)
+    this.antiEntropy = new AntiEntropy(this.replica, this.#replicator, memberlist, network, clock)
+    this.readiness = new Readiness(memberlist, this.#dialler, this.antiEntropy, store, clock)
+    const isOpen = settings.clusterKeys.length === 0 && settings.admit !== 'known'
+    this.inspector = new Inspector(this.replica, memberlist, this.antiEntropy, this.#diagnosis, store, clock, isOpen)
+    this.#expiries = new Expiries(clock)
+  }
+
+  get alarmCount(): number {
+    return this.#alarms.size
+  }
+
+  // Start and stop
+
+  /** Continues with what the data directory holds. */
+  async restore(): Promise<void> {
+    const { store, replica } = this
+    const { entityId, dataDirectory, clock, channels } = this.settings
+    const machine = interfaceEntityId() ?? replica.own.peer
+    const seed = dataDirectory === undefined ? replica.own.peer : `${machine} ${resolve(dataDirectory)}`
+    this.entity = entityId ?? store.entity ?? derivedEntityId(seed)
+    this.#incarnation = Math.max(clock.wallMs(), store.incarnation + 1)
+    await store.begin(this.entity, this.#incarnation)
+    this.describe()
+    for (const { channel, key, entry } of store.takeNewest()) replica.states.get(channel)?.remember(key, entry)
+    const own = store.takeEntries((channel) => channels.get(channel)?.publish === true)
+    for (const { channel: name, key, entry, expiry } of own) {
+      const { channel } = channels.get(name)!
+      const ttlMs = expiry && remainingMs(expiry, clock)
+      if (ttlMs === 0 && !isLasting(channel, key)) store.keepEntry(channel, key, undefined).catch(() => {})
+      else this.write(channel, key, entry, { ttlMs })
+    }
+    this.#dialler.setSeeds(this.#peers, store.addresses)
+  }
+
+  async join(): Promise<void> {
+    const { network, memberlist, antiEntropy } = this
+    const [replicator, dialler, { detector }] = [this.#replicator, this.#dialler, memberlist]
+    await replicator.prepare()
+    await network.start(replicator.own.identity, {
+      onMessage: (data, neighbour) => replicator.hear(data, neighbour),
+      onRequest: (peer, data) => antiEntropy.respond(peer, data),
+      onConnect: (peer, handshakeMs) => {
+        memberlist.connected(peer, handshakeMs)
+        antiEntropy.fetch(peer)
+        // The servers behind a far one have missed this node for long.
+        if (memberlist.get(peer).health.link!.isFar) replicator.commitSoon()
+      },
+      onDisconnect: (peer, host) => {
+        memberlist.disconnected(peer, host)
+        dialler.wake()
+      },
+      onDiscover: (peer, addresses) => dialler.found(peer, addresses),
+      onGreeting: (peer, isAck, roundTripMs) => memberlist.hearProbe(peer, isAck, roundTripMs),
+      onData: (peer) => detector.heardData(peer),
+      onObstacle: (obstacle) => this.#diagnosis.note(obstacle),
+      knownAddresses: () => [
+        ...this.#peers,
+        ...this.store.addresses,
+        ...memberlist.all().flatMap(({ addresses, description }) => [...addresses, ...(description?.addresses ?? [])]),
+      ],
+    })
+    replicator.isPublishing = true
+    this.#maintain()
+    detector.start()
+    dialler.start()
+    replicator.commit()
+  }
+
+  /** Tells the others, and closes the network. The store stays open. */
+  async leave(returnMs: number): Promise<void> {
+    this.ending.abort()
+    this.#expiries.close()
+    this.#replicator.stop(returnMs)
+    this.#cancelMaintenance()
+    for (const part of [this.antiEntropy, this.memberlist.detector, this.#dialler]) part.stop()
+    await this.network.stop()
+    this.#hasLeft = true
+  }
+
+  usePeers(peers: readonly string[]): void {
+    this.#peers = peers
+    this.#dialler.setSeeds(peers)
+  }
+
+  // Own entries
+
+  /** Throws `limit-reached` if the key would be one too many. */
+  demandRoom(channel: AnyChannel, key: string): void {
+    const { memberlist, replica, inspector } = this
+    const { entriesMax } = this.settings
+    if (isFarFromFull(memberlist.all(), entriesMax) || replica.own.get(channel.name, key) !== undefined) return
+    if (hasRoom(memberlist.self, memberlist.live(), entriesMax, replica.states.get(channel.name)?.newest(key) !== undefined)) return
+    inspector.refusedName ??= key
+    throw new LampfieldError('limit-reached', `this server cannot add ${key}: the cluster has too many entries (entries_max)`)
+  }
+
+  /** A time for a new entry: now, and later than all known entries of the key. */
+  nextTime(channel: AnyChannel, key: string): number {
+    return Math.max(this.settings.clock.wallMs(), this.replica.newestTime(channel.name, key) + 1)
+  }
+
+  /** Publishes an entry, or withdraws it with undefined. */
+  write(channel: AnyChannel, key: string, entry: Stored | undefined, lifetime?: Lifetime): void {
+    const { replica, entity } = this
+    this.#expiries.watch(channel.name, key, lifetime, () => this.#expire(channel, key))
+    this.#replicator.set(channel.name, key, entry)
+    // The feed of a standby does not count. A lasting value needs none: nodes pass it on like that of a dead server.
+    if (entry !== undefined && this.role.isStandby)
+      replica.states.get(channel.name)!.remember(key, { entity, value: entry[0], time: entry[1] })
+  }
+
+  /** Returns whether there was a value. */
+  async withdraw(channel: AnyChannel, key: string): Promise<boolean> {
+    const isLastingKey = isLasting(channel, key)
+    if ((isLastingKey ? this.replica.states.get(channel.name)?.get(key) : this.replica.own.get(channel.name, key)) === undefined)
+      return false
+    // The other nodes remember the entry of a lasting key too, so that no older value returns.
+    const entry: Stored | undefined = isLastingKey ? [null, this.nextTime(channel, key)] : undefined
+    this.write(channel, key, entry)
+    await this.store.keepEntry(channel, key, entry)
+    return true
+  }
+
+  #expire(channel: AnyChannel, key: string): void {
+    const { replica } = this
+    if (isLasting(channel, key)) {
+      // Only a node that has joined knows whether another one has set the key since.
+      if (!this.readiness.hasJoined())
+        return this.#expiries.watch(channel.name, key, { ttlMs: joinPauseMs }, () => this.#expire(channel, key))
+      if (!replica.states.get(channel.name)!.hasNewest(replica.own, key)) return
+    }
+    // The node reports the trouble with its disk, and tries again.
+    this.withdraw(channel, key).catch(() => {})
+  }
+
+  // What it tells other nodes and its listeners
+
+  roles(): Description['channels'] {
+    return [...this.settings.channels.values()].map((open) => ({ ...open, channel: open.channel.name }))
+  }
+
+  /** Publishes the description of this node, if it has changed. */
+  describe(): void {
+    const { memberlist, network, entity, role } = this
+    const { name, entityId, storage, dataDirectory, heartbeatMs } = this.settings
+    const forgets = memberlist.forgotten()
+    // Without any of these, the next start is another entity.
+    const isTemporary = entityId === undefined && storage === undefined && dataDirectory === undefined
+    const [channels, addresses, facts] = [this.roles(), network.addresses(), role.facts()]
+    const about = {
+      entity,
+      name,
+      incarnation: this.#incarnation,
+      channels,
+      addresses,
+      facts,
+      isTemporary,
+      ...(role.isStandby && { isStandby: true }),
+      heartbeatMs,
+      ...describeSite(memberlist.self, memberlist.live()),
+    }
+    this.#replicator.describe(forgets.length === 0 ? about : { ...about, forgets })
+  }
+
+  /** It has a timer of its own, because a node that publishes changes all the time sends no heartbeats. */
+  #maintain(): void {
+    const { store, memberlist, replica, antiEntropy } = this
+    this.#cancelMaintenance = this.settings.clock.after(memberlist.heartbeatMs, () => this.#maintain())
+    this.describe()
+    this.#reportAlarms()
+    store.retry(this.#incarnation)
+    tidyUnset(replica.states, this.#replicator, store, this.settings.clock)
+    const known = new Set(memberlist.all().map(({ feed }) => feed.entity))
+    for (const entity of this.#reported.keys()) if (!known.has(entity)) this.#reported.delete(entity)
+    store.keepAddresses(memberlist.connections().flatMap(({ description }) => description?.addresses ?? []))
+    this.readiness.keepFar()
+    antiEntropy.tick()
+  }
+
+  #reportMember({ feed, description }: Member): void {
+    if (this.#hasLeft || description === undefined || feed.entity === this.entity) return
+    const { entity, name } = description
+    const [from, to] = [this.#reported.get(entity), this.inspector.entityStatus(entity)]
+    if (to === undefined || to === from) return
+    this.#reported.set(entity, to)
+    this.settings.log[to === 'suspect' ? 'debug' : 'info'](`${name} is ${to}`, { entity })
+    this.audience.emit('member', { entity, name, from, to })
+  }
+
+  #reportAlarms(): void {
+    const before = this.#alarms
+    this.#alarms = new Map(this.inspector.alarms().map((alarm) => [alarm.sentence, alarm]))
+    for (const alarm of this.#alarms.values()) {
+      if (before.has(alarm.sentence)) continue
+      this.settings.log.warn(alarm.sentence)
+      this.audience.emit('alarm', { ...alarm, phase: 'begun' })
+    }
+    for (const alarm of before.values()) {
+      if (this.#alarms.has(alarm.sentence)) continue
+      this.settings.log.info(`This is over: ${alarm.sentence}`)
+      this.audience.emit('alarm', { ...alarm, phase: 'over' })
+    }
+  }
+}
