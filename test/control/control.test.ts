@@ -223,6 +223,43 @@ test('the Grafana dashboard shows only metrics that exist', async () => {
   expect(metrics).toMatch(/^lampfield_members\{status="alive"\} 1$/m)
 })
 
+test('the delays of the changes of another server are counted in buckets, under its name', async () => {
+  let aheadMs = 0
+  const clock: Clock = { ...systemClock, wallMs: () => Date.now() + aheadMs }
+  await using here = await ServedNode.start('here', [], { clock })
+  await using there = await ServedNode.start('the "other" \\', [here])
+  await here.node.until((node) => node.stats()['members_alive'] === 2)
+  const time = Date.now() + 100_000
+  for (const delayMs of [-50_000, 20_000, 30_000, 70_000]) {
+    aheadMs = time - Date.now() + delayMs
+    await there.node.set('device_state', `PJSIP/${delayMs}`, 'INUSE', { time })
+    await here.node.until((node) => node.get('device_state', `PJSIP/${delayMs}`))
+  }
+  const metrics = await (await fetch(`${here.url}/metrics`)).text()
+  const labels = `member="the \\"other\\" \\\\",entity="${there.node.entity}"`
+  const valueOf = (series: string): number => Number(metrics.split(`\nlampfield_change_seconds_${series}${labels}} `)[1]?.split('\n')[0])
+  expect(['bucket{le="0.005",', 'bucket{le="10",', 'bucket{le="+Inf",', 'count{'].map(valueOf)).toEqual([1, 1, 3, 3])
+  expect(valueOf('sum{')).toBeGreaterThanOrEqual(50)
+  expect(valueOf('sum{')).toBeLessThan(70)
+})
+
+test('the history drops its oldest events when it is full, and says since when it is complete', async () => {
+  let wallMs = Date.UTC(2030, 0, 1)
+  await using busy = await ServedNode.start('busy', [], { clock: { ...systemClock, wallMs: () => wallMs } })
+  await busy.node.set('device_state', 'PJSIP/old', 'INUSE')
+  wallMs += 1000
+  await busy.node.set('device_state', 'PJSIP/kept', 'INUSE')
+  // Each change makes two events, of 200,000.
+  for (let change = 0; change < 99_999; change += 1) void busy.node.set('device_state', 'PJSIP/busy', change % 2 ? 'INUSE' : 'BUSY')
+  expect(await busy.client.history('device_state', 'PJSIP/old')).toMatchObject({ events: [], since: '2030-01-01T00:00:00.000Z' })
+  expect((await busy.client.history('device_state', 'PJSIP/kept')).events).toMatchObject([{ value: 'INUSE' }, { after: 'INUSE' }])
+  await busy.node.unset('device_state', 'PJSIP/kept')
+  expect(await busy.client.history('device_state', 'PJSIP/kept')).toMatchObject({
+    events: [{ value: null }, { before: 'INUSE', after: null }],
+    since: '2030-01-01T00:00:01.000Z',
+  })
+})
+
 test('Prometheus finds nothing to correct in the metrics', async (t) => {
   if (!has('promtool')) return t.skip()
   const metrics = await (await fetch(`${alpha.url}/metrics`)).text()

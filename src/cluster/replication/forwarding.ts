@@ -14,8 +14,10 @@ const connectMsPerMember = { least: 1000, most: 5000 }
 const progressMs = 10_000
 
 export class Forwarding {
-  /** The most connections that each author has had, and since when. Undefined once its start is over. */
-  readonly #starts = new WeakMap<Member, { readonly connections: number; readonly at: number } | undefined>()
+  /** The most connections that each author has had, and since when. */
+  readonly #progress = new WeakMap<Member, { readonly connections: number; readonly at: number }>()
+  /** Others hear these through this node, and would miss them. */
+  readonly #forwarded = new WeakSet<Member>()
 
   constructor(
     readonly memberlist: Memberlist,
@@ -28,22 +30,21 @@ export class Forwarding {
   }
 
   isNeeded({ peer, connections }: Head): boolean {
-    return this.isPartial(connections) && !this.#isConnecting(this.memberlist.get(peer), connections)
+    const author = this.memberlist.get(peer)
+    if (connections > (this.#progress.get(author)?.connections ?? -1)) this.#progress.set(author, { connections, at: this.clock.now() })
+    if (!this.isPartial(connections) || (!this.#forwarded.has(author) && this.#isConnecting(author))) return false
+    this.#forwarded.add(author)
+    return true
   }
 
-  #isConnecting(author: Member, connections: number): boolean {
+  #isConnecting(author: Member): boolean {
     const { knownCount, self } = this.memberlist
     if (knownCount > meshMax) return false
     const now = this.clock.now()
     const authorMs = this.clock.wallMs() - (author.description?.incarnation ?? Number.POSITIVE_INFINITY)
     const ageMs = Math.max(authorMs, now - self.health.appearedAt)
-    const known = this.#starts.get(author)
-    if (known === undefined && this.#starts.has(author)) return false
-    const start = known === undefined || connections > known.connections ? { connections, at: now } : known
     const leastMs = connectMsPerMember.least * knownCount
-    const isConnecting = ageMs < leastMs || (ageMs < connectMsPerMember.most * knownCount && now - start.at < Math.min(leastMs, progressMs))
-    // Others have heard it through this node now, and would miss it.
-    this.#starts.set(author, isConnecting ? start : undefined)
-    return isConnecting
+    const isProgressing = now - this.#progress.get(author)!.at < Math.min(leastMs, progressMs)
+    return ageMs < (isProgressing ? connectMsPerMember.most * knownCount : leastMs)
   }
 }

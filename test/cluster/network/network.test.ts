@@ -268,3 +268,21 @@ describe.each([
     expect(isRefused).toBe(true)
   })
 })
+
+it('libp2p says that a host is connecting, until its connection carries messages or ends', async ({ onTestFinished }) => {
+  const [a, b] = [new Station(loopback().network('a')), new Station(loopback().network('b'))]
+  for (const station of [a, b]) {
+    await station.start()
+    onTestFinished(() => station.network.stop())
+  }
+  const [address] = a.network.addresses() as [string]
+  const isArriving = (host = '127.0.0.1'): boolean => a.network.isArriving!(`/ip4/${host}/tcp/4001`)
+  const silent = connectTo(Number(address.split('/')[4]), '127.0.0.1')
+  await expect.poll(isArriving).toBe(true)
+  expect(isArriving('127.0.0.2')).toBe(false)
+  silent.destroy()
+  await expect.poll(isArriving).toBe(false)
+  await b.network.dial([address])
+  await expect.poll(() => a.connects).toEqual([b.peer])
+  expect(isArriving()).toBe(false)
+})
