@@ -55,11 +55,13 @@ test('a node that is alone sleeps between its heartbeats, also after the others 
   expect(timers.mock.calls.length / 60).toBeLessThan(2.5)
 })
 
-test('a node does not dial a host that is just connecting with it, and does not wait for that for ever', async ({ onTestFinished }) => {
-  Object.assign(VirtualNetwork.prototype, { isArriving: () => true })
+test('a node does not dial a host that is just connecting with it, and does so if that comes to nothing', async ({ onTestFinished }) => {
+  let isArriving = true
+  Object.assign(VirtualNetwork.prototype, { isArriving: () => isArriving })
   onTestFinished(() => void Reflect.deleteProperty(VirtualNetwork.prototype, 'isArriving'))
   const cluster = new VirtualCluster({ seed: 1 })
   await cluster.add(2)
-  expect(await cluster.settle(15_000)).toBeUndefined()
-  expect(await cluster.settle(10_000)).toBeDefined()
+  expect(await cluster.settle(5000)).toBeUndefined()
+  isArriving = false
+  expect(await cluster.settle(1000)).toBeDefined()
 })

@@ -12,8 +12,6 @@ interface Attempts {
   nextAt: number
   /** How many in a row have failed. */
   failures: number
-  /** Since when the next one has waited for the other side. */
-  yieldedAt?: number | undefined
 }
 
 /** An address at which any peer may answer. */
@@ -54,8 +52,6 @@ const tickMs = 100
 const pauseMs = { min: 1000, max: 30_000 }
 /** How long the peer that dials second waits. While nodes start on a busy machine, a handshake takes seconds, and a second one only adds to the load. */
 const secondDialMs = { usual: 400, busy: 5000 }
-/** How long a dial waits for a connection that the same host is opening. That can be of another node, or lead nowhere. */
-const yieldMaxMs = 20_000
 /** More simultaneous handshakes would only slow each other down. The user's addresses have as many again: behind NAT only they lead anywhere. */
 const dialsMax = 4
 /** Of so many attempts, the last one is long enough for the slowest line. */
@@ -275,9 +271,7 @@ export class Dialler {
 
   /** Whether the other side has dialled first. A second handshake would add to the load that makes the first one slow. */
   #yields({ addresses }: Dial, attempts: Attempts, now: number): boolean {
-    const isArriving = addresses.some((address) => this.network.isArriving?.(address))
-    attempts.yieldedAt = isArriving ? (attempts.yieldedAt ?? now) : undefined
-    if (attempts.yieldedAt === undefined || now > attempts.yieldedAt + yieldMaxMs) return false
+    if (!addresses.some((address) => this.network.isArriving?.(address))) return false
     attempts.nextAt = now + secondDialMs.usual
     return true
   }

@@ -312,7 +312,7 @@ export class FailureDetector {
     this.#wakeBy(dueAt)
   }
 
-  /** When a member needs the next tick. A live one needs one with each round of pings, so no longer time has to set the timer when it begins. */
+  /** When a member needs the next tick. For a live one there is a tick with each round of pings, which finds all times that are longer than a round. */
   #dueAt(member: Health, now: number): number {
     const deadlineAt = this.#deadlineOf(member, now) - times.tickMs
     if (!member.isConnected) return isLive(member) ? Math.min(deadlineAt, this.#nextPingAt) : deadlineAt

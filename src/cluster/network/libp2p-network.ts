@@ -316,7 +316,8 @@ export class Libp2pNetwork implements Network {
   }
 
   isArriving(address: string): boolean {
-    return this.#openings.isFrom(address)
+    // A handshake that a cut has interrupted must not hold back the next one.
+    return this.#openings.isArriving(address, limits.responseMs(limits.slowestMs))
   }
 
   lookUp(address: string): Promise<string[]> {

@@ -26,15 +26,19 @@ export class Openings {
     for (const [socket, opening] of this.#sockets) if (opening.peer === peer) this.#sockets.delete(socket)
   }
 
-  /** Whether the host of this address has opened one of them. */
-  isFrom(address: string): boolean {
-    return [...this.#sockets.keys()].some(
-      ({ direction, remoteAddr }) => direction === 'inbound' && hostOf(remoteAddr.toString()) === hostOf(address),
+  /** Whether the host of this address has opened one, on which bytes have arrived within this time. */
+  isArriving(address: string, withinMs: number): boolean {
+    return this.#progressing(withinMs).some(
+      ([{ direction, remoteAddr }]) => direction === 'inbound' && hostOf(remoteAddr.toString()) === hostOf(address),
     )
   }
 
   /** Whether bytes have arrived from a peer within this time. */
   isProgressing(peer: string, withinMs: number): boolean {
-    return [...this.#sockets.values()].some((opening) => opening.peer === peer && performance.now() - opening.dataAt < withinMs)
+    return this.#progressing(withinMs).some(([, opening]) => opening.peer === peer)
+  }
+
+  #progressing(withinMs: number): [MultiaddrConnection, Opening][] {
+    return [...this.#sockets].filter(([, { dataAt }]) => performance.now() - dataAt < withinMs)
   }
 }

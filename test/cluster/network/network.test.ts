@@ -3,7 +3,7 @@
  */
 import { once } from 'node:events'
 import { connect as connectTo, createServer, type AddressInfo, type Socket } from 'node:net'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import { createIdentity } from '../../../src/cluster/network/identity.ts'
 import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
@@ -269,7 +269,7 @@ describe.each([
   })
 })
 
-it('libp2p says that a host is connecting, until its connection carries messages or ends', async ({ onTestFinished }) => {
+it('libp2p says that a host is connecting, until its connection carries messages, ends or stands still', async ({ onTestFinished }) => {
   const [a, b] = [new Station(loopback().network('a')), new Station(loopback().network('b'))]
   for (const station of [a, b]) {
     await station.start()
@@ -285,4 +285,11 @@ it('libp2p says that a host is connecting, until its connection carries messages
   await b.network.dial([address])
   await expect.poll(() => a.connects).toEqual([b.peer])
   expect(isArriving()).toBe(false)
+  const stuck = connectTo(Number(address.split('/')[4]), '127.0.0.1')
+  onTestFinished(() => void stuck.destroy())
+  await expect.poll(isArriving).toBe(true)
+  const later = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 7000)
+  const isStillArriving = isArriving()
+  later.mockRestore()
+  expect(isStillArriving).toBe(false)
 })
