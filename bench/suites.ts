@@ -4,6 +4,7 @@ import { asterisk } from './asterisk.ts'
 import { convergence, cuts, packetLoss } from './convergence.ts'
 import { lines } from './lines.ts'
 import { group, loss, restMs, storm, withNodes } from './measures.ts'
+import { profile } from './profile.ts'
 import { scale } from './scale.ts'
 import type { Suite } from './suite.ts'
 import { versus } from './versus.ts'
@@ -16,6 +17,7 @@ export const suites: Readonly<Record<string, Suite>> = {
   scale,
   lines,
   asterisk,
+  profile,
 
   throughput: {
     title: 'One node changes distinct keys as fast as it can, until all of 3 nodes show them',

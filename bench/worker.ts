@@ -1,5 +1,7 @@
 /** A participant of any product, in a process of its own. It answers each command of the bench, and notes when it sees a value. */
 import { readFileSync } from 'node:fs'
+import type { Profiler } from 'node:inspector'
+import { Session } from 'node:inspector/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Place, Publish } from './products/product.ts'
 import { products } from './products.ts'
@@ -19,6 +21,8 @@ export type Command =
   | { readonly do: 'expect'; readonly key: string; readonly value: string | undefined }
   /** Answers when so many keys of storms have been seen. */
   | { readonly do: 'count'; readonly keys: number }
+  /** The first one starts the profiler, and the second one answers with the profile. */
+  | { readonly do: 'profile' }
   | { readonly do: 'usage' | 'heap' }
 
 export interface Answer {
@@ -26,6 +30,7 @@ export interface Answer {
   readonly at: number
   readonly heapBytes?: number
   readonly cpuMs?: number
+  readonly profile?: Profiler.Profile
   /** What the host has sent, with all headers. */
   readonly sentBytes?: number
   /** How many TCP connections the host has accepted. */
@@ -41,6 +46,7 @@ const states = ['INUSE', 'NOT_INUSE', 'RINGING'] as const
 const now = (): number => Number(process.hrtime.bigint()) / 1e6
 
 let publish: Publish
+let profiler: Session | undefined
 const values = new Map<string, { readonly value: string | undefined; readonly at: number }>()
 /** Whether a key of a storm has been seen. A byte for each, so that the heap holds only what the product needs. */
 const known = new Uint8Array(1_000_000)
@@ -128,6 +134,14 @@ async function run(command: Command): Promise<Partial<Answer>> {
       const sentBytes = cards.reduce((sum, line) => sum + Number(line.split(/[:\s]+/).filter(Boolean)[9]), 0)
       const accepted = Number(/^Tcp: \d.*/m.exec(readFileSync('/proc/net/snmp', 'utf8'))![0].split(' ')[6])
       return { cpuMs: (user + system) / 1000, sentBytes, accepted, ...counts }
+    }
+    case 'profile': {
+      if (profiler !== undefined) return profiler.post('Profiler.stop')
+      profiler = new Session()
+      profiler.connect()
+      await profiler.post('Profiler.enable')
+      await profiler.post('Profiler.start')
+      return {}
     }
     case 'heap': {
       globalThis.gc?.()
