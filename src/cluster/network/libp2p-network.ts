@@ -246,6 +246,8 @@ export class Libp2pNetwork implements Network {
   async stop(): Promise<void> {
     this.#discovery?.stop()
     await stop(this.#mdns)
+    // What was published last is written at the end of this turn.
+    await setImmediate()
     await Promise.all(this.#node?.getConnections().map((connection) => this.#flush(connection)) ?? [])
     await this.#node?.stop()
     this.#node = undefined
@@ -255,8 +257,6 @@ export class Libp2pNetwork implements Network {
   async #flush(connection: Connection): Promise<void> {
     const { pings } = this.#lines.get(connection) ?? {}
     if (pings?.roundTripMs === undefined || pings.roundTripMs < limits.nearMs) return
-    // Gossipsub writes a message some turns after it was published.
-    await setImmediate()
     await Promise.race([pings.send(), sleep(limits.flushMs(pings.roundTripMs), undefined, { ref: false })])
   }
 

@@ -42,9 +42,10 @@ export class Forwarding {
     if (knownCount > meshMax) return false
     const now = this.clock.now()
     const authorMs = this.clock.wallMs() - (author.description?.incarnation ?? Number.POSITIVE_INFINITY)
-    const ageMs = Math.max(authorMs, now - self.health.appearedAt)
+    const ownMs = now - self.health.appearedAt
     const leastMs = connectMsPerMember.least * knownCount
     const isProgressing = now - this.#progress.get(author)!.at < Math.min(leastMs, progressMs)
-    return ageMs < (isProgressing ? connectMsPerMember.most * knownCount : leastMs)
+    const haveStartedTogether = Math.abs(authorMs - ownMs) < leastMs
+    return Math.max(authorMs, ownMs) < (haveStartedTogether && isProgressing ? connectMsPerMember.most * knownCount : leastMs)
   }
 }
