@@ -29,6 +29,8 @@ async function cutAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   const lamps = lampsOf(servers)
   await set(servers, 'INUSE')
   await show(servers, lamps, 'INUSE')
+  // On a busy machine a handshake looks like a slow line, until a ping has shown the opposite.
+  await Promise.all(servers.map((each) => each.until(({ node }) => node.members().every(({ distance }) => distance !== 'far'))))
 
   lan.unplug(lan.hosts[2]!)
   const isHealed = setTimeout(15_000)

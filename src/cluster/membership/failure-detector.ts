@@ -296,8 +296,7 @@ export class FailureDetector {
       if (peer === this.self) continue
       if (hasStalled) member.deadline = Math.max(member.deadline, this.#recoversUntil)
       if (hasStalled) member.ackDueAt = Math.max(member.ackDueAt, this.#recoversUntil)
-      // A process that stands still would measure itself, and not the line.
-      if (member.isConnected && now >= this.#recoversUntil && member.link!.takePing(now)) this.delegate.probe?.(peer)
+      if (member.isConnected && now >= this.#linePingAt(member.link!) && member.link!.takePing(now)) this.delegate.probe?.(peer)
       if (member.link?.isFar !== true) this.#expectProbes(member, now)
       if (member.status === 'dead' && this.delegate.isForgotten(peer)) this.forget(peer)
       if (now < this.#deadlineOf(member, now)) continue
@@ -316,9 +315,14 @@ export class FailureDetector {
   #dueAt(member: Health, now: number): number {
     const deadlineAt = this.#deadlineOf(member, now) - times.tickMs
     if (!member.isConnected) return isLive(member) ? Math.min(deadlineAt, this.#nextPingAt) : deadlineAt
-    const dueAt = Math.min(deadlineAt, this.#nextPingAt, Math.max(member.link!.pingDueAt, this.#recoversUntil))
+    const dueAt = Math.min(deadlineAt, this.#nextPingAt, this.#linePingAt(member.link!))
     if (member.link!.isFar) return dueAt
     return Math.min(dueAt, member.pingDueAt, member.ackDueAt - times.tickMs, member.status === 'alive' ? member.heartbeatDueAt : never)
+  }
+
+  /** While this process stands still again and again, slow acks tell nothing of the line, and their pings only add to its load. */
+  #linePingAt({ pingDueAt, roundTripMs }: Link): number {
+    return roundTripMs < times.stallMs ? pingDueAt : Math.max(pingDueAt, this.#recoversUntil)
   }
 
   /** When the status of a member changes. That of a far one follows its line, which can become slower meanwhile. */

@@ -1,7 +1,7 @@
 /** What pings have shown of the line to a member: whether the member is near or far, and how slow the line is now. */
 import { handshakeTrips, limits } from '../network/limits.ts'
 
-/** The first pings follow each other at once, and decide whether the member is near. The later ones follow the round trip of a far one. */
+/** The first pings follow each other soon, and decide whether the member is near. The later ones follow the round trip of a far one. */
 const pings = { deciding: 10, laterMs: 2000 }
 /** No local network is as slow as this. */
 const distantMs = 100
@@ -60,8 +60,9 @@ export class Link {
     const isSlow = limits.silenceMs(roundTripMs) > limits.silenceMs(0)
     this.#samples = [roundTripMs, ...this.#samples.slice(0, isSlow ? samplesMax - 1 : 0)]
     ;[this.dataAt, this.ackAt, this.#pingedAt] = [now, now, undefined]
-    // Where the handshake and the ack were slow, more pings would only add to the queue or the load that delayed them.
-    if (this.#ackCount < pings.deciding && (this.#hasBeenQuick || roundTripMs < distantMs)) this.#pingDueAt = now
+    // Where handshake and ack were slow, the next ping would add to the queue or the load that has delayed them.
+    const pauseMs = this.#hasBeenQuick || roundTripMs < distantMs ? 0 : Math.min(pings.laterMs, 3 * roundTripMs)
+    if (this.#ackCount < pings.deciding) this.#pingDueAt = now + pauseMs
   }
 
   /** Bytes that arrive while an ack is missing stood before it in the queue. So the round trip is at least as long. */
