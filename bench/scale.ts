@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from './cluster.ts'
 import type { Suite } from './suite.ts'
 
-const idleMs = 10_000
+const idleMs = 5000
 
 export const scale: Suite = {
   title:
@@ -33,13 +33,16 @@ export const scale: Suite = {
             await sleep(500)
           }
         }
-        const before = await cluster.usages()
-        await sleep(idleMs)
-        for (const [index, { at, cpuMs, sentBytes }] of (await cluster.usages()).entries()) {
-          const ms = at - before[index]!.at
-          bench.add('idle: processor (% of a core)', row, ((cpuMs - before[index]!.cpuMs) / ms) * 100)
-          if (count > 1)
-            bench.add('idle: sent by a node, with all headers (kbit/s)', row, (8 * (sentBytes - before[index]!.sentBytes)) / ms)
+        // V8 collects garbage some times in the first minutes. So each row has at least 12 samples.
+        for (let samples = 0; samples < 12; samples += count) {
+          const before = await cluster.usages()
+          await sleep(idleMs)
+          for (const [index, { at, cpuMs, sentBytes }] of (await cluster.usages()).entries()) {
+            const ms = at - before[index]!.at
+            bench.add('idle: processor (% of a core)', row, ((cpuMs - before[index]!.cpuMs) / ms) * 100)
+            if (count > 1)
+              bench.add('idle: sent by a node, with all headers (kbit/s)', row, (8 * (sentBytes - before[index]!.sentBytes)) / ms)
+          }
         }
       } catch (error) {
         bench.leaveOut(row, (error as Error).message)

@@ -147,6 +147,11 @@ export class FailureDetector {
     return this.clock.now() < this.#recoversUntil
   }
 
+  /** This process has stood still at some time. */
+  get hasStalled(): boolean {
+    return Number.isFinite(this.#recoversUntil)
+  }
+
   /** For how long a far member can be silent. 0 for a near one. */
   farMs({ peer, link, isConnected, heardAt }: Readonly<Health>): number {
     if (link?.isFar === false || peer === this.self) return 0

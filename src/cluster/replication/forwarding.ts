@@ -38,14 +38,15 @@ export class Forwarding {
   }
 
   #isConnecting(author: Member): boolean {
-    const { knownCount, self } = this.memberlist
+    const { knownCount, self, detector } = this.memberlist
     if (knownCount > meshMax) return false
     const now = this.clock.now()
     const authorMs = this.clock.wallMs() - (author.description?.incarnation ?? Number.POSITIVE_INFINITY)
     const ownMs = now - self.health.appearedAt
     const leastMs = connectMsPerMember.least * knownCount
     const isProgressing = now - this.#progress.get(author)!.at < Math.min(leastMs, progressMs)
-    const haveStartedTogether = Math.abs(authorMs - ownMs) < leastMs
+    // On a busy machine the starts lie further apart.
+    const haveStartedTogether = Math.abs(authorMs - ownMs) < leastMs || detector.hasStalled
     return Math.max(authorMs, ownMs) < (haveStartedTogether && isProgressing ? connectMsPerMember.most * knownCount : leastMs)
   }
 }
