@@ -29,8 +29,11 @@ async function cutAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   const lamps = lampsOf(servers)
   await set(servers, 'INUSE')
   await show(servers, lamps, 'INUSE')
-  // On a busy machine a handshake looks like a slow line, until a ping has shown the opposite.
-  await Promise.all(servers.map((each) => each.until(({ node }) => node.members().every(({ distance }) => distance !== 'far'))))
+  // On a busy machine a neighbour looks far until one ping is quick. While its first pings are under way, it can look near without one.
+  const areNear = ({ node }: Inside): boolean => node.members().every(({ connected, distance }) => connected && distance === 'near')
+  await Promise.all(servers.map((each) => each.until(areNear)))
+  await setTimeout(3000)
+  await Promise.all(servers.map((each) => each.until(areNear)))
 
   lan.unplug(lan.hosts[2]!)
   const isHealed = setTimeout(15_000)
