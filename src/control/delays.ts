@@ -1,4 +1,4 @@
-/** How long the changes of each other server take to arrive here, as a histogram for Prometheus. That of prom-client 15 needs 2 µs for each change. */
+/** How long the changes of each other server take to arrive here, as a histogram for Prometheus. That of prom-client 15 checks and hashes the labels for each change. */
 import type { Node } from '../cluster/node.ts'
 import type { History } from './history.ts'
 

@@ -204,7 +204,7 @@ export class ClusterState {
   }
 }
 
-/** One of the two lists where it can be. Most keys have one publisher, and a list for each would take a quarter of their memory. */
+/** One of the two lists where it can be. Most keys have one publisher, and share its list, which saves memory. */
 function union(a: readonly Publisher[], b: readonly Publisher[]): readonly Publisher[] {
   if (a === b || (a.length === 0 && b.length === 1)) return b
   return b.every((publisher) => a.includes(publisher)) ? a : [...new Set([...a, ...b])]

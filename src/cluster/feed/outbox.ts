@@ -27,7 +27,7 @@ interface Waiting extends Change {
 export class Outbox {
   /** In their order. */
   #changes: Waiting[] = []
-  /** The last one of each channel and key. One map with joined names would take a tenth of the time of a change. */
+  /** The last one of each channel and key. One map would have to join both names for each look-up. */
   readonly #last = new Map<string, Map<string, Waiting>>()
   #transaction = 0
   #overwrittenCount = 0

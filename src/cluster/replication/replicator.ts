@@ -101,7 +101,7 @@ export class Replicator {
     else this.clock.after(waitMs, () => this.#gather(0))
   }
 
-  /** Commits when a burst has ended or fills a message. Full messages save a fifth of its processor time. */
+  /** Commits when a burst has ended or fills a message. Fewer messages take less processor time. */
   #gather(countBefore: number): void {
     const count = this.own.waitingCount
     if (count - countBefore < burstChanges || count >= commitMax.changes) this.commit()
