@@ -179,7 +179,7 @@ export class Engine {
     this.#expiries.close()
     this.#replicator.stop(returnMs)
     this.#cancelMaintenance()
-    for (const part of [this.antiEntropy, this.memberlist.detector, this.#dialler]) part.stop()
+    for (const part of [this.replica, this.antiEntropy, this.memberlist.detector, this.#dialler]) part.stop()
     await this.network.stop()
     this.#hasLeft = true
   }

@@ -96,13 +96,15 @@ export function onAbort(signal: AbortSignal | undefined, settled: AbortSignal, c
 /** Longer steps would delay the messages of other nodes. */
 const stepMaxMs = 8
 
+/** Work that can pause where it yields. It yields true where it must. */
+export type Work = Generator<boolean | void, void>
+
 /** Does long work in steps, between which the process can do other things. Short work is done when the call returns. */
-export function runInSteps(clock: Clock, work: Iterator<void>, onDone: () => void): void {
+export function runInSteps(clock: Clock, work: Work): void {
   const end = clock.now() + stepMaxMs
-  do {
-    if (work.next().done === true) return onDone()
-  } while (clock.now() < end)
-  clock.after(0, () => runInSteps(clock, work, onDone))
+  let step = work.next()
+  while (step.done !== true && step.value !== true && clock.now() < end) step = work.next()
+  if (step.done !== true) clock.after(0, () => runInSteps(clock, work))
 }
 
 export const logLevels = ['error', 'warn', 'info', 'debug'] as const

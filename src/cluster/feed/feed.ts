@@ -228,7 +228,7 @@ type Steps<Result> = Generator<readonly Key[] | void, Result>
 
 /** The copy of another node's feed. */
 export class FeedCopy extends Feed {
-  /** The length that the copy will have when `receive` has finished its work. It ignores other messages meanwhile. */
+  /** The length that the copy will have when `receive` has finished its work. No other message can be received meanwhile. */
   #coming: number | undefined
   /** The copy differs from the author's feed and must be fetched again. */
   #isCorrupt = false
@@ -247,7 +247,7 @@ export class FeedCopy extends Feed {
    * history, of which the last value of each key is enough.
    */
   *receive({ first, updates, ...head }: Message, isSync: boolean): Steps<void> {
-    if (this.isBusy || head.heartbeat <= (this.head?.heartbeat ?? 0)) return
+    if (head.heartbeat <= (this.head?.heartbeat ?? 0)) return
     const isReplaced = first === head.oldStart && (this.#isCorrupt || this.current.length < first)
     const [old, current] = isReplaced ? [undefined, new Segment(first)] : [this.old, this.current]
     if (current.length < first) return

@@ -286,10 +286,13 @@ export class Libp2pNetwork implements Network {
     )
     try {
       await pipe([request], encode, sendTo(stream))
+      let bytes = 0
       for await (const part of decode(stream)) {
         silence.refresh()
         this.#stats.bytes_in += part.byteLength
         yield part.subarray()
+        // Many parts can have arrived together, and each takes its time to unpack.
+        if ((bytes += part.byteLength) > shortAnswerBytes) await setImmediate()
       }
     } finally {
       clearTimeout(silence)

@@ -1,13 +1,14 @@
 /** The replica: this node's copies of all feeds, and the cluster state that follows from those that count. */
 import type { AnyChannel } from '../../model/channel.ts'
 import { ClusterState, type StateHandlers } from '../../model/cluster-state.ts'
-import { runInSteps, type Clock } from '../environment.ts'
+import { runInSteps, type Clock, type Work } from '../environment.ts'
 import { descriptionKey, type Feed, type FeedCopy, type OwnFeed } from '../feed/feed.ts'
 import { Head, type Message } from '../feed/messages.ts'
 import type { Stored } from '../feed/segment.ts'
 import { isComplete, readDescription, type Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import { isTooLarge } from './entry-limit.ts'
+import { Inbox } from './inbox.ts'
 
 export interface ReplicaOptions extends StateHandlers {
   readonly channels: readonly AnyChannel[]
@@ -20,12 +21,16 @@ export interface ReplicaOptions extends StateHandlers {
   readonly onFeedEnded: () => void
 }
 
+/** A full message has several times as many keys, and each can call the program's listeners. */
+const keysPerStep = 250
+
 export class Replica {
   readonly states: ReadonlyMap<string, ClusterState>
   /** The feeds that count. */
   #active = new Set<Feed>()
   /** Feeds that began or ceased to count, and whose keys are still being computed: once for each such change. */
   readonly #changing: Feed[] = []
+  readonly #inbox: Inbox
 
   constructor(
     readonly own: OwnFeed,
@@ -34,6 +39,11 @@ export class Replica {
     readonly options: ReplicaOptions,
   ) {
     this.states = new Map(options.channels.map((channel) => [channel.name, new ClusterState(channel, options)]))
+    this.#inbox = new Inbox(clock)
+  }
+
+  stop(): void {
+    this.#inbox.clear()
   }
 
   /** Sets an entry of the own feed, or withdraws it with undefined. The cluster state here has it at once. */
@@ -57,19 +67,18 @@ export class Replica {
     this.#active = active
     for (const feed of changed) feed.isActive = active.has(feed)
     this.#changing.push(...changed)
-    runInSteps(this.clock, this.#refreshAll(changed), () => {
-      for (const feed of changed) this.#changing.splice(this.#changing.indexOf(feed), 1)
-    })
+    runInSteps(this.clock, this.#refreshAll(changed))
     if (changed.some(({ isActive }) => !isActive)) this.options.onFeedEnded()
   }
 
-  *#refreshAll(feeds: readonly Feed[]): Generator<void> {
+  *#refreshAll(feeds: readonly Feed[]): Work {
     for (const feed of feeds) {
       for (const key of feed.keys()) {
         if (key !== undefined && key.channel !== descriptionKey[0]) this.#refresh(feed, key.channel, key.key)
         yield
       }
     }
+    for (const feed of feeds) this.#changing.splice(this.#changing.indexOf(feed), 1)
   }
 
   /** A key of a feed changed. */
@@ -101,28 +110,44 @@ export class Replica {
     const member = this.memberlist.get(message.peer)
     if (neighbour === message.peer) this.memberlist.hearProbe(neighbour, true)
     if (!isSync || neighbour === message.peer) this.memberlist.hear(message)
-    else if (!this.memberlist.hearPassedOn(message)) return true
-    const feed = member.feed as FeedCopy
-    if (feed.isBusy || this.#isOverLimit(member)) return true
-    runInSteps(this.clock, this.#extend(feed, message, isSync), () => {
-      if (!feed.isActive) this.activate()
-      if (isComplete(member)) return
-      // After a sync only the author is sure to have more. Otherwise its next heartbeat leads to another sync.
-      if (!isSync) this.options.onMissing(neighbour)
-      else if (member.isConnected) this.options.onMissing(member.peer)
-    })
+    this.#inbox.add(member, this.#apply(member, message, neighbour, isSync, member.feed.isActive))
     return true
   }
 
-  *#extend(feed: FeedCopy, message: Message, isSync: boolean): Generator<void> {
+  /** `hasCounted` tells whether the feed counted when the message arrived. */
+  *#apply(member: Member, message: Message, neighbour: string, isSync: boolean, hasCounted: boolean): Work {
+    // Its successor has replaced it while the message waited.
+    if (this.memberlist.find(member.peer) !== member) return
+    if (isSync && neighbour !== member.peer && !this.memberlist.hearPassedOn(message)) return
+    if (this.#isOverLimit(member)) return
+    const feed = member.feed as FeedCopy
+    yield* this.#extend(feed, message, isSync, hasCounted)
+    if (!feed.isActive) this.activate()
+    if (isComplete(member) || this.#inbox.hasMore(member)) return
+    // After a sync only the author is sure to have more. Otherwise its next heartbeat leads to another sync.
+    if (!isSync) this.options.onMissing(neighbour)
+    else if (member.isConnected) this.options.onMissing(member.peer)
+  }
+
+  *#extend(feed: FeedCopy, message: Message, isSync: boolean, hasCounted: boolean): Work {
     // The feed can cease to count between two steps. The keys that it has lost until then must still leave the cluster state.
     const counted = feed.isActive || this.#changing.includes(feed)
     for (const keys of feed.receive(message, isSync)) {
+      let count = 0
       for (const { channel, key } of keys ?? []) {
         if (counted || channel === descriptionKey[0]) this.#refresh(feed, channel, key)
+        if (hasCounted && !feed.isActive) this.#retain(feed, channel, key)
+        if ((count += 1) % keysPerStep === 0) yield
       }
       yield
     }
+  }
+
+  /** A lasting value outlives its author, also one that has ended while its message waited here. */
+  #retain(feed: Feed, channel: string, key: string): void {
+    const [value, time] = feed.get(channel, key) ?? []
+    if (time !== undefined && this.states.get(channel)?.remember(key, { entity: feed.entity, value, time }) === true)
+      this.options.onNewest(channel, key)
   }
 
   /** The connection has already proved the key of the neighbour itself. */
