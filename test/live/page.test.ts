@@ -210,21 +210,20 @@ test('people log in with the dialog of the browser, once, and again after the to
     writeFileSync(tokenFile, token, { mode: 0o600 })
     await alpha.server.useHttp({ host: '127.0.0.1', port: Number(new URL(alpha.url).port), tokenFile })
   }
-  /** Types into the dialog until the page is there. */
+  // It reports the answer 401 while the browser shows the dialog.
+  const askForPage = (): Promise<unknown> => page.goto(alpha.url).catch(() => {})
+  /** Types into the dialog. One that is still opening misses the first keys and leaves its cursor anywhere, so the next attempt needs a new one. */
   const logIn = (token: string): Promise<void> =>
     expect
-      .poll(
-        async () => {
-          execFileSync('xdotool', ['type', `anyone\t${token}\n`], { env })
-          await page.waitForTimeout(1000)
-          return page.locator('#connection').innerText({ timeout: 1000 })
-        },
-        { interval: 1000 },
-      )
+      .poll(async () => {
+        await page.waitForTimeout(1000)
+        execFileSync('xdotool', ['type', `anyone\t${token}\n`], { env })
+        const live = page.locator('#connection', { hasText: 'Live' }).waitFor({ timeout: 5000 })
+        return live.then(() => 'Live', askForPage)
+      })
       .toBe('Live')
   await useToken('the-first-token-is-secret')
-  // It reports the answer 401 while the browser shows the dialog.
-  await page.goto(alpha.url).catch(() => {})
+  await askForPage()
   await logIn('the-first-token-is-secret')
 
   await useToken('the-other-token-is-secret')
@@ -238,7 +237,8 @@ test('people log in with the dialog of the browser, once, and again after the to
   await page.waitForTimeout(3000)
   // The page asks two questions at once, and then no more.
   expect(challenges.join(' ')).toMatch(/^Bearer( Bearer)?$/)
-  await again.click({ noWaitAfter: true })
+  const [challenge] = await Promise.all([page.waitForResponse(`${alpha.url}/`), again.click({ noWaitAfter: true })])
+  expect(challenge.headers()['www-authenticate']).toMatch(/^Basic /)
   await logIn('the-other-token-is-secret')
 
   const address = alpha.url.replace('//', '//anyone:the-other-token-is-secret@')
