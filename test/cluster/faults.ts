@@ -3,7 +3,7 @@
  * `npm run simulate:faults -- [number of the fault]`.
  */
 import { execFile } from 'node:child_process'
-import { readFile } from 'node:fs/promises'
+import { readFile, realpath } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import type { OnLoadArgs, OnLoadResult } from 'esbuild'
 import { bundle } from '../bundle.ts'
@@ -238,7 +238,13 @@ async function plant({ invariant, find, replace, needsSites = false }: Fault): P
     { name: 'fault', setup: (bundler) => bundler.onLoad({ filter: new RegExp(`src/${room}/.*\\.ts$`) }, edit) },
   ])
   if (count !== 1) throw new Error(`src/${room} contains this ${count} times, in place of once: ${find}`)
-  const run = promisify(execFile)(process.execPath, [program, `${histories}`, '--first', ...(needsSites ? ['--sites'] : [])])
+  // The simulator runs if it is called by its real path.
+  const run = promisify(execFile)(process.execPath, [
+    await realpath(program),
+    `${histories}`,
+    '--first',
+    ...(needsSites ? ['--sites'] : []),
+  ])
   return run.then(
     ({ stdout }) => stdout,
     ({ stdout }: { stdout: string }) => stdout,
