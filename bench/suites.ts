@@ -60,7 +60,8 @@ export const suites: Readonly<Record<string, Suite>> = {
     async run(bench) {
       await withNodes(bench, 3, async (cluster) => {
         const changes = 100
-        for (let keys = 0; keys < 3 * 2 * changes; keys += 2 * changes) {
+        // The result depends on where in an attempt to connect the cut ends. An attempt lasts 1.5 s.
+        for (let [keys, longerMs] = [0, 0]; longerMs < 1500; keys += 2 * changes, longerMs += 200) {
           bench.progress(`${changes} changes on each side`)
           cluster.hosts[2]!.plug(false)
           await Promise.all([
@@ -71,6 +72,7 @@ export const suites: Readonly<Record<string, Suite>> = {
           await cluster.hosts[0]!.tell({ do: 'write', changes, keys: changes, first: keys })
           await cluster.hosts[2]!.tell({ do: 'write', changes, keys: changes, first: keys + changes })
           await cluster.count(keys + changes)
+          await sleep(longerMs)
           const at = cluster.hosts[2]!.plug(true)
           bench.add('equal again (ms)', `${changes} changes on each side`, (await cluster.count(keys + 2 * changes)) - at)
           await cluster.meet()
