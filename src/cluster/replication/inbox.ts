@@ -4,8 +4,6 @@ import type { Member } from '../membership/member.ts'
 
 /** Further messages of a member are dropped. A sync then fetches their updates, and reports only the last value of each key. */
 const waitingMax = 64
-/** A socket hands over all its messages in one turn of the event loop. After one that took so long, the next waits for another turn. */
-const longMs = 2
 
 export class Inbox {
   /** For each member with work under way: the work that follows. */
@@ -33,11 +31,7 @@ export class Inbox {
   *#workOff(member: Member, waiting: Work[]): Work {
     this.#waiting.set(member, waiting)
     try {
-      while (waiting.length > 0) {
-        const startedAt = this.clock.now()
-        yield* waiting.shift()!
-        yield this.clock.now() - startedAt >= longMs
-      }
+      while (waiting.length > 0) yield* waiting.shift()!
     } finally {
       this.#waiting.delete(member)
     }

@@ -21,8 +21,11 @@ export interface ReplicaOptions extends StateHandlers {
   readonly onFeedEnded: () => void
 }
 
-/** A full message has several times as many keys, and each can call the program's listeners. */
-const keysPerStep = 250
+/**
+ * The work on a message must pause after so many keys, however quick they were. A socket hands over all its messages in one turn of the event loop,
+ * and each would otherwise get the time of a whole step.
+ */
+const keysPerTurn = 250
 
 export class Replica {
   readonly states: ReadonlyMap<string, ClusterState>
@@ -114,14 +117,14 @@ export class Replica {
     return true
   }
 
-  /** `hasCounted` tells whether the feed counted when the message arrived. */
-  *#apply(member: Member, message: Message, neighbour: string, isSync: boolean, hasCounted: boolean): Work {
+  /** `wasActive` tells whether the feed counted when the message arrived. */
+  *#apply(member: Member, message: Message, neighbour: string, isSync: boolean, wasActive: boolean): Work {
     // Its successor has replaced it while the message waited.
     if (this.memberlist.find(member.peer) !== member) return
     if (isSync && neighbour !== member.peer && !this.memberlist.hearPassedOn(message)) return
     if (this.#isOverLimit(member)) return
     const feed = member.feed as FeedCopy
-    yield* this.#extend(feed, message, isSync, hasCounted)
+    yield* this.#extend(feed, message, isSync, wasActive)
     if (!feed.isActive) this.activate()
     if (isComplete(member) || this.#inbox.hasMore(member)) return
     // After a sync only the author is sure to have more. Otherwise its next heartbeat leads to another sync.
@@ -129,15 +132,15 @@ export class Replica {
     else if (member.isConnected) this.options.onMissing(member.peer)
   }
 
-  *#extend(feed: FeedCopy, message: Message, isSync: boolean, hasCounted: boolean): Work {
+  *#extend(feed: FeedCopy, message: Message, isSync: boolean, wasActive: boolean): Work {
     // The feed can cease to count between two steps. The keys that it has lost until then must still leave the cluster state.
     const counted = feed.isActive || this.#changing.includes(feed)
     for (const keys of feed.receive(message, isSync)) {
       let count = 0
       for (const { channel, key } of keys ?? []) {
         if (counted || channel === descriptionKey[0]) this.#refresh(feed, channel, key)
-        if (hasCounted && !feed.isActive) this.#retain(feed, channel, key)
-        if ((count += 1) % keysPerStep === 0) yield
+        if (wasActive && !feed.isActive) this.#retain(feed, channel, key)
+        if ((count += 1) % keysPerTurn === 0) yield true
       }
       yield
     }
