@@ -24,7 +24,7 @@ export const scale: Suite = {
         if (count > 1) {
           bench.add('start until all see all (s)', row, startMs / 1000)
           bench.add('suspicions', row, await total('suspicions'))
-          bench.add('handshakes for each pair', row, (await total('accepted')) / ((count * (count - 1)) / 2))
+          bench.add('handshakes beyond one for each pair', row, (await total('accepted')) - (count * (count - 1)) / 2)
           for (let round = 0; round < 5; round += 1) {
             const write = (index: number) => ({ do: 'write', changes: 10, keys: 10, first: 10 * (round * count + index) }) as const
             const equal = cluster.count(10 * count * (round + 1))

@@ -22,7 +22,7 @@ export interface ReplicaOptions extends StateHandlers {
 }
 
 /**
- * The work on a message must pause after so many keys, however quick they were. A socket hands over all its messages in one turn of the event loop,
+ * The work on an update must pause after so many keys, however quick they were. A socket hands over all its messages in one turn of the event loop,
  * and each would otherwise get the time of a whole step.
  */
 const keysPerTurn = 500
