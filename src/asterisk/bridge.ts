@@ -1,7 +1,7 @@
 /** Connects a node with the local Asterisk: its own states become entries of this node, and it is told the entries of all others. */
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { dockerAddresses } from '../cluster/network/identity.ts'
-import { limits } from '../cluster/network/limits.ts'
+import { lineMs } from '../cluster/membership/timeouts.ts'
 import type { Node } from '../cluster/node.ts'
 import type { MemberView } from '../cluster/views.ts'
 import type { DeviceState } from '../model/device-state.ts'
@@ -32,7 +32,7 @@ const stoodStillMs = 2000
 const lifetimesMax = 2.5
 
 /** A node that starts switches off no lamp in Asterisk until it has joined, within these times. Servers behind slow lines need long. */
-const settleMs = { least: 5000, most: 2 * limits.silenceMs(limits.slowestMs) }
+const settleMs = { least: 5000, most: 2 * lineMs(Number.POSITIVE_INFINITY) }
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
 const savedMaxMs = 60_000

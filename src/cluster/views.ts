@@ -11,6 +11,8 @@ export interface MemberView {
   readonly name: string
   readonly peer: string
   readonly status: MemberStatus
+  /** Whether it stands by: see `Node.standBy`. */
+  readonly standby: boolean
   /** Whether this node has a direct connection to it. A member without one is reached through others. */
   readonly connected: boolean
   readonly addresses: readonly string[]
@@ -91,7 +93,7 @@ export interface CheckedMember {
 
 /** The result of a comparison with all members. */
 export interface CheckReport {
-  /** True when all members agree and there is no alarm. Members that have left, or are heard only through others, do not matter. */
+  /** True when this node has joined, all members agree and there is no alarm. Members that have left, or are heard only through others, do not matter. */
   readonly agreed: boolean
   readonly members: readonly CheckedMember[]
   readonly alarms: readonly string[]
@@ -138,7 +140,7 @@ export interface EntryEvent<Value = unknown> {
   readonly time: number
 }
 
-/** The status of a member changed. */
+/** The status of a member changed. The two servers of a standby pair have one entity ID, and each has its own events. */
 export interface MemberEvent {
   readonly entity: EntityId
   readonly name: string
@@ -161,6 +163,7 @@ export interface AlarmEvent {
     | 'open'
     | 'stalled'
     | 'heartbeat-differs'
+    | 'partner-missing'
   readonly entity: EntityId
   readonly sentence: string
   /** Alarms last: each one begins and ends. */

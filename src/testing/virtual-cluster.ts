@@ -109,6 +109,8 @@ export class VirtualServer {
   node: Node
   /** @internal */
   network!: VirtualNetwork
+  /** @internal Makes its next node. Tests put that of an earlier release here. */
+  release: typeof createNode = createNode
   #identity: Identity | undefined
 
   constructor(
@@ -139,7 +141,7 @@ export class VirtualServer {
   #createNode(): Node {
     const network = new VirtualNetwork(this.cluster.hub, this.name)
     this.network = network
-    return createNode({
+    return this.release({
       name: this.name,
       clock: network.clock(this),
       network: () => network,

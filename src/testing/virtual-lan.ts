@@ -25,13 +25,17 @@ export interface Station {
  */
 export class VirtualLan {
   readonly #hosts = new Map<string, VirtualHost>()
+  /** The directions that lose all packets, and those in which no connection can be opened. */
   readonly #cuts = new Set<string>()
+  readonly #firewalls = new Set<string>()
   readonly #deliveries = new Map<string, number>()
   readonly #lines = new Map<string, VirtualLine>()
   #loss = 0
   #messageCount = 0
   /** When the loss or a cut changed last. */
   changedAt = 0
+  /** @internal Without forwarding, a published message reaches only the neighbours of its author. */
+  isForwarding = true
 
   constructor(
     readonly clock: VirtualClock,
@@ -54,10 +58,11 @@ export class VirtualLan {
     return up === down ? [] : [...(up === undefined ? [] : [[up, 'up'] as const]), ...(down === undefined ? [] : [[down, 'down'] as const])]
   }
 
-  /** Cuts the path between two hosts. */
-  cut(a: string, b: string): void {
+  /** Cuts the path between two hosts. With `oneWay`, packets from `b` still reach `a`, until the connection ends for lack of acks. */
+  cut(a: string, b: string, { oneWay = false }: { readonly oneWay?: boolean } = {}): void {
     this.changedAt = this.clock.now()
     this.#cuts.add(pathOf(a, b))
+    if (!oneWay) this.#cuts.add(pathOf(b, a))
     const [one, other] = [this.host(a).network, this.host(b).network]
     if (one === undefined || other === undefined || this.route(a, b).length > 0) return
     this.clock.after(this.random() * noticeMs, () => this.isCut(a, b) && this.host(a).run(() => one.lose(other)))
@@ -79,7 +84,22 @@ export class VirtualLan {
   }
 
   isCut(a: string, b: string): boolean {
-    return this.#cuts.size > 0 && this.#cuts.has(pathOf(a, b))
+    return this.drops(a, b) || this.drops(b, a)
+  }
+
+  /** @internal */
+  drops(from: string, to: string): boolean {
+    return this.#cuts.size > 0 && this.#cuts.has(pathOf(from, to))
+  }
+
+  /** From now on one host cannot open connections to another. Open ones stay, and `heal` does not change it. */
+  firewall(from: string, to: string): void {
+    this.#firewalls.add(pathOf(from, to))
+  }
+
+  /** @internal */
+  hasFirewall(from: string, to: string): boolean {
+    return this.#firewalls.size > 0 && this.#firewalls.has(pathOf(from, to))
   }
 
   /** The share of packets that are lost, from 0 to 1. A published message is lost with its packet, and everything else arrives later. */
@@ -120,12 +140,12 @@ export class VirtualLan {
 
   /** @internal With `onLost` it is sent again after a short cut, as TCP does. */
   deliver(from: Station, to: Station, arrive: () => void, onLost?: () => void): void {
-    const path = `${from.name}>${to.name}`
+    const path = pathOf(from.name, to.name)
     const lateMs = onLost !== undefined && this.#loss > 0 && this.random() < this.#loss ? repeatMs : 0
     const at = Math.max(this.#deliveries.get(path) ?? 0, this.clock.now() + lateMs + 0.2 + this.random() * (this.#loss > 0 ? 20 : 2))
     this.#deliveries.set(path, at)
     const send = (): void => {
-      if (!this.isCut(from.name, to.name)) return this.host(to.name).run(arrive)
+      if (!this.drops(from.name, to.name)) return this.host(to.name).run(arrive)
       if (onLost === undefined) return
       if (from.isConnected(to) && to.isConnected(from)) this.clock.after(resendMs, send)
       else onLost()
@@ -140,7 +160,7 @@ export class VirtualLan {
   }
 }
 
-const pathOf = (a: string, b: string): string => (a < b ? `${a}-${b}` : `${b}-${a}`)
+const pathOf = (from: string, to: string): string => `${from}>${to}`
 
 /** One computer: it runs at most one node. */
 class VirtualHost {

@@ -38,6 +38,8 @@ export class VirtualLine {
   isOut = false
   /** A backup fills the buffer of the upload. */
   isFull = false
+  /** It is added to the round trip. */
+  delayMs = 0
   /** The bytes that it has carried in both directions, with the headers of packets. */
   bytes = 0
   readonly roundTripMs: number
@@ -59,7 +61,7 @@ export class VirtualLine {
   carry(way: Way, bytes: number, now: number): number {
     this.bytes += bytes
     this.#busyUntil[way] = Math.max(now, this.#busyUntil[way]) + bytes / this.#bytesPerMs
-    return this.#busyUntil[way] - now + this.roundTripMs / 2 + (this.isFull && way === 'up' ? this.#bufferMs : 0)
+    return this.#busyUntil[way] - now + (this.roundTripMs + this.delayMs) / 2 + (this.isFull && way === 'up' ? this.#bufferMs : 0)
   }
 }
 
@@ -117,7 +119,7 @@ export class Pipe {
 
   #arrive(): void {
     if (this.isCut() || this.route.some(([line]) => line.isOut)) {
-      const roundTripMs = this.route.reduce((ms, [line]) => ms + line.roundTripMs, 0)
+      const roundTripMs = this.route.reduce((ms, [line]) => ms + line.roundTripMs + line.delayMs, 0)
       ;[this.#sentCount, this.#arrivesAt, this.#round, this.#losses] = [0, 0, this.#round + 1, this.#losses + 1]
       return this.#wait((roundTripMs + repeatMs) * 2 ** (this.#losses - 1))
     }

@@ -184,7 +184,7 @@ test('a node can take another entity ID while the disk is full, and writes it wh
     refused.clear()
   }
   const storage = async (): Promise<Storage> => ({ read: async () => new Map(), write, close: async () => {} })
-  const [a] = await cluster.add(1, { entityId: undefined, storage })
+  const [a] = await cluster.add(1, { entityId: undefined, storage, mdns: false })
   isFull = true
   await a!.node.useEntity('02:00:00:00:99:99')
   await cluster.pass(2000)

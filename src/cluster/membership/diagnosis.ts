@@ -49,7 +49,7 @@ export class Diagnosis {
   reasons(): Reason[] {
     const now = this.clock.now()
     const isStalled = ({ connectionsWithoutSync, isConnected, disconnectedAt }: Member): boolean =>
-      connectionsWithoutSync - Number(isConnected) >= stallsMax && now < disconnectedAt + forgetMs / 2
+      connectionsWithoutSync - Number(isConnected) >= stallsMax && (isConnected || now < disconnectedAt + forgetMs)
     const stalls = this.memberlist.all().filter(isStalled)
     return [...stalls.map((member): Reason => ({ kind: 'stalled', sentence: stalled(member) })), ...this.#reasonsToBeAlone(now)]
   }
