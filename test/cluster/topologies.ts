@@ -221,8 +221,11 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   // Servers that have never met cannot miss each other.
   const hasMet = ({ server, parent }: Host): boolean =>
     parent === undefined || JSON.stringify(server.disk.get('servers') ?? []).includes(`"${parent.name}"`)
-  const areDifferent = (): boolean => new Set(today().map(shownBy)).size > 1 || today().some(({ server }) => !server.node.hasJoined())
-  if (hosts.every(hasMet) && areDifferent() && (await isAgreed()) && areDifferent()) fail(15, 'all checks agree, and the servers differ')
+  const states = (): string[] => today().map((host) => (host.server.node.hasJoined() ? shownBy(host) : `${host.name} has not joined`))
+  const before = states()
+  // The checks take their time, and say nothing of a change that arrives meanwhile.
+  if (hosts.every(hasMet) && new Set(before).size > 1 && (await isAgreed()) && states().join() === before.join())
+    fail(15, 'all checks agree, and the servers differ')
   await converge(healMs)
   if (hosts.length <= 12 && !(await isAgreed())) fail(15, 'all servers show the same, and a check does not agree')
 
