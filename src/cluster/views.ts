@@ -53,6 +53,8 @@ export interface ChannelView extends ChannelRole {
 export interface ValueView<Value = unknown> {
   readonly key: string
   readonly value: Value
+  /** When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent if it does not. */
+  readonly expiresAt?: number
 }
 
 /** What one server publishes for a key. */
@@ -67,6 +69,8 @@ export interface EntryView<Value = unknown> {
   readonly status: MemberStatus
   /** Whether it counts in the cluster state. */
   readonly counted: boolean
+  /** When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent if it does not. */
+  readonly expiresAt?: number
 }
 
 /** Why a key shows what it shows. */
@@ -80,6 +84,8 @@ export interface Explanation {
   readonly rule: string
   /** Of a value that outlives its server: who set it. */
   readonly setBy?: EntityId
+  /** When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent if it does not. */
+  readonly expiresAt?: number
 }
 
 /** What a check found out about one member. */
