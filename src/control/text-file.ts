@@ -24,10 +24,30 @@ export function readTextFile(path: string, what: string): TextFile {
   try {
     return decodeText(readLimited(path))
   } catch (cause) {
-    const { code = '', message } = cause as NodeJS.ErrnoException
-    const reason = reasons[code]
-    throw new LampfieldError('file-invalid', `${what} cannot be read: ${reason === undefined ? message : `${reason} (${code})`}`, { cause })
+    throw unreadable(what, cause)
   }
+}
+
+/** The same for standard input or a large file, with other limits. */
+export async function readTextStream(stream: NodeJS.ReadableStream, what: string, max: typeof limits): Promise<TextFile> {
+  try {
+    const parts: Buffer[] = []
+    let length = 0
+    for await (const part of stream) {
+      parts.push(Buffer.from(part))
+      length += parts.at(-1)!.length
+      if (length > max.megabytes * 1e6) break
+    }
+    return decodeText(within(max, Buffer.concat(parts)))
+  } catch (cause) {
+    throw unreadable(what, cause)
+  }
+}
+
+function unreadable(what: string, cause: unknown): LampfieldError {
+  const { code = '', message } = cause as NodeJS.ErrnoException
+  const reason = reasons[code]
+  return new LampfieldError('file-invalid', `${what} cannot be read: ${reason === undefined ? message : `${reason} (${code})`}`, { cause })
 }
 
 /** Reads a file with a secret. Its group may read it, as in a secret that is mounted into a container. */
@@ -47,11 +67,14 @@ function readLimited(path: string): Uint8Array {
   } finally {
     closeSync(descriptor)
   }
-  if (length === bytes.length) throw new Error(`it has more than ${limits.megabytes} MB: see whether the path is right`)
-  const read = bytes.subarray(0, length)
+  return within(limits, bytes.subarray(0, length))
+}
+
+function within({ megabytes, lines }: typeof limits, read: Uint8Array): Uint8Array {
+  if (read.length > megabytes * 1e6) throw new Error(`it has more than ${megabytes} MB: see whether the path is right`)
   const countOf = (end: number): number => read.reduce((count, byte) => count + Number(byte === end), 0)
-  if (Math.max(countOf(0x0a), countOf(0x0d)) > limits.lines)
-    throw new Error(`it has more than ${limits.lines.toLocaleString('en')} lines: see whether the path is right`)
+  if (Math.max(countOf(0x0a), countOf(0x0d)) > lines)
+    throw new Error(`it has more than ${lines.toLocaleString('en')} lines: see whether the path is right`)
   return read
 }
 
@@ -79,7 +102,8 @@ function decodeLine(bytes: Uint8Array, onLegacy: () => void): string {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
   } catch {
     onLegacy()
-    return new TextDecoder('windows-1252').decode(bytes)
+    // Without `stream`, Node.js 20 takes this encoding for Latin-1, which lacks the euro sign and typographic quotation marks.
+    return new TextDecoder('windows-1252').decode(bytes, { stream: true })
   }
 }
 
