@@ -26,7 +26,7 @@ const lampfieldAs = (form: 'library' | 'program'): Product => ({
     node.addEventListener('member', ({ detail }) => seen(detail.to === 'suspect' ? 'Suspicion' : 'Contact', 'INUSE'))
     await node.start()
     const program = { dataDirectory: directory, version: '0', log: silent, settings: () => [], hints: () => new Map() }
-    if (form === 'program') await new ControlServer(node, { ...program, logLevel: { level: 'info' } }).start()
+    if (form === 'program') await new ControlServer(node, { ...program, entriesMax: 250_000, logLevel: { level: 'info' } }).start()
     return (key, value) => void (value === '' ? node.unset('device_state', key) : node.set('device_state', key, value as DeviceState))
   },
 })

@@ -5,9 +5,11 @@ import type { ChangeEvent, EntryEvent, History } from '../control/schemas.ts'
 import { parseDeviceState } from '../model/device-state.ts'
 import { invalid } from '../model/error.ts'
 import { messagesMax, parseMailbox } from '../model/mailbox.ts'
+import { deleteFamily, importFile } from './database.ts'
+import { csvOf } from './database-files.ts'
 import { wholeNumber } from './settings.ts'
 import { asteriskStatus } from './setup/status.ts'
-import { durationText, paint, table, timeText, valueText, type Output, type Terminal } from './terminal.ts'
+import { dateText, durationText, expiryColumn, paint, table, timeText, valueText, type Output, type Terminal } from './terminal.ts'
 
 /** A command of `lampfield`. */
 export interface Command {
@@ -199,7 +201,9 @@ export const queries: readonly Command[] = [
     examples: ['db show desk'],
     ask: (client, [family]) => client.values(family),
     show: (values, output) =>
-      values.length === 0 ? 'there is no such value' : table(output, values, { KEY: ({ key }) => key, VALUE: ({ value }) => value }),
+      values.length === 0
+        ? 'there is no such value'
+        : table(output, values, { KEY: ({ key }) => key, VALUE: ({ value }) => value, ...expiryColumn(values) }),
   }),
   {
     usage: 'db get <family> <key>',
@@ -226,6 +230,24 @@ export const queries: readonly Command[] = [
     async run({ client, args, terminal }) {
       if (!(await client.deleteValue(args.join('/')))) terminal.stderr.write(`there is no key ${args.join('/')}\n`)
     },
+  },
+  {
+    usage: 'db deltree <family> [keytree]',
+    help: 'Deletes all shared texts of a family for all servers. Exits with 1 if there is none.',
+    examples: ['db deltree desk', 'db deltree AMPUSER 104'],
+    run: ({ client, args, terminal }) => deleteFamily(client, args.join('/'), terminal),
+  },
+  {
+    usage: 'db export [family]',
+    help: 'Prints the shared texts as CSV, for a backup or a spreadsheet.',
+    examples: ['db export > values.csv'],
+    run: async ({ client, args: [family], terminal }) => void terminal.stdout.write(csvOf(await client.values(family))),
+  },
+  {
+    usage: 'db import <file> [family]',
+    help: 'Sets the shared texts of a file, or none if it has a fault. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Other keys stay as they are.',
+    examples: ['db import values.csv', 'db import values.csv desk'],
+    run: ({ client, args: [file = '', family], terminal }) => importFile(client, file, family, terminal),
   },
   query({
     usage: 'hints',
@@ -258,16 +280,18 @@ export const queries: readonly Command[] = [
         : { ...explanation, history: await client.history(channel, key, new Date(Date.now() - durationMs(since))) }
     },
     show(explanation, output) {
-      const { key, value, rule, entries } = explanation
+      const { key, value, rule, entries, expiresAt } = explanation
       const history = 'history' in explanation ? historyText(explanation.history, output) : []
-      const now = `${key} is ${paint(output, valueText(value))}. ${rule}`
+      const until = expiresAt === undefined ? '' : ` until ${dateText(expiresAt)}`
+      const now = `${key} is ${paint(output, valueText(value))}${until}. ${rule}`
       const reports = table(output, entries, {
         SERVER: ({ name }) => name,
         ENTITY: ({ entity }) => entity,
         REPORTS: (entry) => valueText(entry.value),
-        SINCE: ({ time }) => (time === 0 ? '-' : new Date(time).toLocaleString('sv')),
+        SINCE: ({ time }) => (time === 0 ? '-' : dateText(time)),
         MEMBER: ({ status }) => status,
         COUNTS: ({ counted }) => (counted ? 'yes' : 'no'),
+        ...expiryColumn(entries),
       })
       return [...history, now, ...(entries.length === 0 ? [] : [reports])].join('\n')
     },

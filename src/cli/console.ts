@@ -6,6 +6,7 @@ import { parseDeviceState } from '../model/device-state.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
 import { isCustom } from '../model/name.ts'
 import { complete, type Completable } from './completion.ts'
+import { asteriskListing } from './database-files.ts'
 import type { Terminal } from './terminal.ts'
 
 /** A command in the words of Asterisk's console. */
@@ -153,9 +154,48 @@ const commands: readonly ConsoleCommand[] = [
     },
   },
   {
+    usage: 'database show [family] [keytree]',
+    help: 'Show the values that all servers share',
+    run: async (client, args) => asteriskListing(await client.values(args.length === 0 ? undefined : args.join('/'))),
+  },
+  {
+    usage: 'database get <family> <key>',
+    help: 'Get a shared value',
+    async run(client, args) {
+      const found = await client.value(args.join('/'))
+      if (found === undefined) throw invalid('Database entry not found.')
+      return [`Value: ${found.value}`]
+    },
+  },
+  {
+    usage: 'database put <family> <key> <value>',
+    help: 'Add or update a shared value',
+    async run(client, [family, key, value = '']) {
+      await client.putValue(`${family}/${key}`, value)
+      return ['Updated database successfully']
+    },
+  },
+  {
+    usage: 'database del <family> <key>',
+    help: 'Remove a shared value',
+    async run(client, args) {
+      if (!(await client.deleteValue(args.join('/')))) throw invalid('Database entry does not exist.')
+      return ['Database entry removed.']
+    },
+  },
+  {
+    usage: 'database deltree <family> [keytree]',
+    help: 'Remove a family of shared values',
+    async run(client, args) {
+      const { total } = await client.deleteValues(args.join('/'))
+      if (total === 0) throw invalid('Database entries do not exist.')
+      return [`${total} database entries removed.`]
+    },
+  },
+  {
     usage: 'core show help',
     help: 'List the commands',
-    run: async () => commands.map(({ usage, help }) => `${usage.padEnd(32)} -- ${help}`),
+    run: async () => commands.map(({ usage, help }) => `${usage.padEnd(35)} -- ${help}`),
   },
 ]
 
@@ -185,7 +225,8 @@ export class Console {
     }
     const args = words.slice(name(command).split(' ').length)
     try {
-      if (args.length !== command.usage.split('<').length - 1) throw invalid(`Usage: ${command.usage}`)
+      const [required, optional] = [command.usage.split('<').length - 1, command.usage.split('[').length - 1]
+      if (args.length < required || args.length > required + optional) throw invalid(`Usage: ${command.usage}`)
       stdout.write(`${(await command.run(this.client, args)).join('\n')}\n`)
       return 0
     } catch (error) {

@@ -128,6 +128,7 @@ class Service {
     const control = (this.#control = new ControlServer(node, {
       dataDirectory: this.#settings.general.dataDir,
       version: this.#version,
+      entriesMax: this.#settings.general.entriesMax,
       log,
       settings: () => this.#views.map((view) => (view.name === 'entity_id' ? { ...view, value: node.entity } : view)),
       hints: () => new Map(this.#settings.hints.hint),

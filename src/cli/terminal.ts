@@ -52,6 +52,15 @@ export function table<Row>(output: Output, rows: readonly Row[], columns: Readon
   return cells.map((line) => line.map(aligned).join('  ').trimEnd()).join('\n')
 }
 
+/** The local date and time, to the second. */
+export const dateText = (time: number): string => new Date(time).toLocaleString('sv')
+
+/** The column EXPIRES of a table, or no column if none of its rows expires. */
+export function expiryColumn<Row extends { readonly expiresAt?: number }>(rows: readonly Row[]): Record<string, (row: Row) => string> {
+  if (rows.every(({ expiresAt }) => expiresAt === undefined)) return {}
+  return { EXPIRES: ({ expiresAt }) => (expiresAt === undefined ? '-' : dateText(expiresAt)) }
+}
+
 /** A value of any channel. */
 export function valueText(value: unknown): string {
   if (value === null || value === undefined) return 'nothing'

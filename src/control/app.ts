@@ -9,7 +9,7 @@ import { Type, type TObject } from 'typebox'
 import type { Log } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { apiRoot, apiVersion } from './client.ts'
-import { databaseRoutes } from './database.ts'
+import { bulkRoutes, databaseRoutes } from './database.ts'
 import { metricsRoute } from './metrics.ts'
 import {
   clusterRoutes,
@@ -26,7 +26,7 @@ import type { Problem } from './schemas.ts'
 import { serverRoutes } from './server-routes.ts'
 import { whereRoutes } from './where.ts'
 
-/** Every request is small: a name has at most 512 bytes, and each of them can be written as `%xx`. */
+/** Every request but an import is small: a name has at most 512 bytes, and each of them can be written as `%xx`. */
 export const requestMaxBytes = 16 * 1024
 const nameMaxCharacters = 3 * 512
 
@@ -119,6 +119,7 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   }
   whereRoutes(app, sources)
   databaseRoutes(app, sources)
+  bulkRoutes(app, sources)
   serverRoutes(app, sources)
   healthRoutes(app, sources)
   metricsRoute(app, sources)

@@ -1,6 +1,7 @@
 /** The client with which commands ask a node over HTTP. */
 import { request, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import type { LogLevel } from '../cluster/environment.ts'
 import type { DeviceState as State } from '../model/device-state.ts'
@@ -24,6 +25,7 @@ import type {
   NodeInfo,
   Place,
   Problem,
+  Progress,
   ResetEvent,
   RoundTrips,
   Setting,
@@ -44,6 +46,8 @@ const answerMaxMs = 5000
 const checkMaxMs = 65_000
 /** The node waits two seconds for each change of a round trip, and as long for the question before it. */
 const changeMaxMs = 5000
+/** An import or the deletion of a family takes seconds, and can wait for another one. */
+const bulkMaxMs = 600_000
 
 /** Between two attempts to connect with a node that has stopped. */
 const retryMs = 1000
@@ -77,6 +81,8 @@ type Query = Readonly<Record<string, string | number | undefined>>
 interface Question {
   readonly method?: 'GET' | 'PUT' | 'POST' | 'DELETE'
   readonly query?: Query
+  /** It is sent as JSON. */
+  readonly body?: object
   readonly waitMs?: number
 }
 
@@ -136,6 +142,11 @@ export class ControlClient {
     this.#ask(`/db/${encodeURIComponent(key)}`, { method: 'PUT', query: { value, ttlMs } })
   /** False if there was no such key. */
   deleteValue = (key: string): Promise<boolean> => this.#remove(`/db/${encodeURIComponent(key)}`)
+  /** Writes nothing if the node refuses one of the values. Resolves with the last progress. */
+  importValues = (values: readonly DatabaseValue[], onProgress?: (progress: Progress) => void): Promise<Progress> =>
+    this.#bulk({ method: 'POST', body: { values } }, onProgress)
+  deleteValues = (family: string, onProgress?: (progress: Progress) => void): Promise<Progress> =>
+    this.#bulk({ method: 'DELETE', query: { family } }, onProgress)
 
   mailboxes = (): Promise<Mailbox[]> => this.#ask('/mailboxes')
   /** Undefined if no live server reports the mailbox. */
@@ -187,6 +198,24 @@ export class ControlClient {
     return readEvents(response, signal, onId)
   }
 
+  async #bulk(question: Question, onProgress?: (progress: Progress) => void): Promise<Progress> {
+    // The first request notices soon if the node hangs.
+    await this.node()
+    const response = await this.#open('/db', question, AbortSignal.timeout(bulkMaxMs))
+    let last: Progress | Problem | undefined
+    try {
+      for await (const line of createInterface({ input: response })) {
+        last = JSON.parse(line) as Progress | Problem
+        if ('done' in last) onProgress?.(last)
+      }
+    } catch {
+      // The connection broke. The last line says how far the node got.
+    }
+    if (last !== undefined && 'detail' in last) throw problemError(last)
+    if (last !== undefined && last.done === last.total) return last
+    throw new LampfieldError('not-running', 'the node stopped answering, and may have changed only some of the values: repeat the command')
+  }
+
   #remove(path: string): Promise<boolean> {
     return this.#ask(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
   }
@@ -201,7 +230,7 @@ export class ControlClient {
     return answer as Answer
   }
 
-  #open(path: string, { method = 'GET', query = {} }: Question, signal: AbortSignal | undefined): Promise<IncomingMessage> {
+  #open(path: string, { method = 'GET', query = {}, body }: Question, signal: AbortSignal | undefined): Promise<IncomingMessage> {
     const search = new URLSearchParams()
     for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
     const target = `${apiRoot}${path}?${search.toString()}`
@@ -222,7 +251,8 @@ export class ControlClient {
         response.destroy()
         reject(remote === undefined || headers['lampfield-api'] !== undefined ? otherVersion(headers) : refusal(remote, statusCode))
       })
-      outgoing.end()
+      if (body !== undefined) outgoing.setHeader('content-type', 'application/json')
+      outgoing.end(body && JSON.stringify(body))
     })
   }
 

@@ -1,13 +1,16 @@
 /** The HTTP routes for texts by family and key: as JSON, and as plain text for Asterisk's dialplan function CURL. */
+import { PassThrough, type Readable } from 'node:stream'
 import { Type } from 'typebox'
 import type { Node, SetOptions } from '../cluster/node.ts'
 import { forwardings } from '../model/database.ts'
-import { invalid } from '../model/error.ts'
+import { invalid, type LampfieldError } from '../model/error.ts'
 import { apiRoot } from './client.ts'
+import { BulkWriter, importLimits, isInFamily, type Report } from './database-bulk.ts'
 import { about, does, notFound, pathEnd, type App, type Sources } from './routes.ts'
-import { DatabaseValue, listOf, ttlMs } from './schemas.ts'
+import { DatabaseValue, listOf, Progress, ttlMs } from './schemas.ts'
 
 const channel = 'shared_db'
+const linesType = 'application/x-ndjson'
 const params = pathEnd('The family and the key, such as `desk/100`')
 const written = { params, querystring: Type.Object({ value: Type.String({ description: 'Up to 1,000 characters on one line.' }), ttlMs }) }
 
@@ -19,13 +22,18 @@ async function put(node: Node, key: string, value: string, options: SetOptions):
 
 export function databaseRoutes(app: App, { node }: Sources): void {
   const path = `${apiRoot}/db/*`
-  const search = { querystring: Type.Object({ family: Type.Optional(Type.String({ description: 'Default: all families.' })) }) }
-  app.get(`${apiRoot}/db`, about('listValues', 'The texts of a family', listOf(DatabaseValue), search), ({ query: { family } }) =>
-    node.list(channel).filter(({ key }) => family === undefined || `${key}/`.startsWith(`${family}/`)),
+  const search = {
+    querystring: Type.Object({
+      family: Type.Optional(Type.String({ description: 'Default: all families.' })),
+      expiring: Type.Boolean({ default: false, description: 'Only values that expire.' }),
+    }),
+  }
+  app.get(`${apiRoot}/db`, about('listValues', 'The texts of a family', listOf(DatabaseValue), search), ({ query: { family, expiring } }) =>
+    node.list(channel).filter(({ key, expiresAt }) => isInFamily(key, family) && (!expiring || expiresAt !== undefined)),
   )
   app.get(path, about('getValue', 'The text of a key', DatabaseValue, { params }), ({ params: { '*': key } }) => {
-    const value = node.get(channel, key)
-    if (value !== undefined) return { key, value }
+    const { value, expiresAt } = node.explain(channel, key)
+    if (typeof value === 'string') return { key, value, ...(expiresAt !== undefined && { expiresAt }) }
     throw notFound(`there is no key ${key}`)
   })
   app.put(path, does('putValue', 'Sets the text of a key for all servers', written), async ({ params, query }, reply) => {
@@ -47,5 +55,50 @@ export function databaseRoutes(app: App, { node }: Sources): void {
   app.post('/db/*', { schema: { ...write, response: { ...write.response, ...plain('`ok`') } } }, async ({ params, query }, reply) => {
     await (query.value === '' ? node.unset(channel, params['*']) : put(node, params['*'], query.value, { ttlMs: query.ttlMs }))
     return reply.type('text/plain; charset=utf-8').send('ok')
+  })
+}
+
+/** Imports values, and deletes families. Both can take seconds, so their answers report progress. */
+export function bulkRoutes(app: App, { node, program }: Sources): void {
+  const writer = new BulkWriter(node, program.entriesMax)
+  const description =
+    'One JSON object on each line. The last one has `done` equal to `total`, or a `code` and a `detail` if the work failed.'
+  const lines = { 200: { description, content: { [linesType]: { schema: Type.Unsafe<Readable>(Progress) } } } }
+
+  const body = Type.Object({ values: Type.Array(DatabaseValue, { maxItems: importLimits.values }) })
+  const summary = 'Sets many texts for all servers, or none if one is refused. It skips expired ones and the family CF'
+  const write = about('importValues', summary, Progress).schema
+  app.post(
+    `${apiRoot}/db`,
+    { schema: { ...write, body, response: { ...write.response, ...lines } }, bodyLimit: importLimits.requestBytes },
+    async ({ body }, reply) => {
+      const progress = await progressOf((report) => writer.import(body.values, report))
+      return reply.type(linesType).send(progress)
+    },
+  )
+
+  const querystring = Type.Object({ family: Type.String({ description: 'Such as `desk` or `AMPUSER/100`.' }) })
+  const remove = about('deleteValues', 'Deletes all keys of a family for all servers', Progress, { querystring }).schema
+  app.delete(`${apiRoot}/db`, { schema: { ...remove, response: { ...remove.response, ...lines } } }, async ({ query }, reply) => {
+    const progress = await progressOf((report) => writer.deleteFamily(query.family, report))
+    return reply.type(linesType).send(progress)
+  })
+}
+
+/** The reports of some work as lines. Rejects if it fails before the first one. The work goes on when the reader has gone. */
+function progressOf(work: (report: Report) => Promise<void>): Promise<Readable> {
+  return new Promise((resolve, reject) => {
+    const lines = new PassThrough()
+    const report: Report = (progress) => {
+      lines.write(`${JSON.stringify(progress)}\n`)
+      resolve(lines)
+    }
+    work(report).then(
+      () => lines.end(),
+      (error: LampfieldError) => {
+        lines.end(`${JSON.stringify({ code: error.code, detail: error.message })}\n`)
+        reject(error)
+      },
+    )
   })
 }

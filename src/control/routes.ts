@@ -27,6 +27,8 @@ export interface Program {
   /** Where the unix socket is made. The node locks the directory, so there is one server for each. */
   readonly dataDirectory: string
   readonly version: string
+  /** The node's option of this name. */
+  readonly entriesMax: number
   /** Asked for each answer, because settings and hints can be read again while the node runs. */
   readonly settings: () => readonly schemas.Setting[]
   /** Hints by extension, such as `1234@default`. */

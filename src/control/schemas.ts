@@ -19,6 +19,9 @@ const anything = Type.Unknown({
   description: 'Device states are text, mailboxes are `{newMessages, oldMessages}`. Null: no live server reports the key.',
 })
 const reportedAt = Type.Number({ description: 'When the server reported it, in milliseconds since 1970 by its clock.' })
+const expiresAt = Type.Optional(
+  Type.Number({ description: 'When the value expires, in milliseconds since 1970 by the clock of this node. Absent if it does not.' }),
+)
 /** The title names the shape in programs that are generated from the description. */
 const shape = <Properties extends TProperties>(title: string, properties: Properties) => Type.Object(properties, { title })
 const orNull = <Schema extends TSchema>(schema: Schema) => Type.Union([schema, Type.Null()])
@@ -51,8 +54,17 @@ export const Mailbox = shape('Mailbox', { name: text, old_messages: messages, ne
 export type Mailbox = Static<typeof Mailbox>
 
 /** A text for the dialplan. The key begins with its family: `desk/100`. */
-export const DatabaseValue = shape('DatabaseValue', { key: text, value: text })
+export const DatabaseValue = shape('DatabaseValue', { key: text, value: text, expiresAt })
 export type DatabaseValue = Static<typeof DatabaseValue>
+
+/** How far an import or the deletion of a family is. It is complete when `done` equals `total`. */
+export const Progress = shape('Progress', {
+  done: count,
+  total: Type.Integer({ description: 'The values to write or delete, without skipped ones.' }),
+  expired: Type.Integer({ description: 'Values of an import that are skipped because they have expired.' }),
+  forwardings: Type.Integer({ description: 'Values of an import that are skipped because they are in the family CF.' }),
+})
+export type Progress = Static<typeof Progress>
 
 export const ttlMs = Type.Optional(
   Type.Integer({ minimum: 1, description: 'It is withdrawn after so many milliseconds, unless it is set again.' }),
@@ -117,6 +129,7 @@ export const EntryView = shape('EntryView', {
   time: reportedAt,
   status: MemberStatus,
   counted: flag,
+  expiresAt,
 })
 export type EntryView = Static<typeof EntryView>
 
@@ -126,6 +139,7 @@ export const Explanation = shape('Explanation', {
   value: anything,
   entries: listOf(EntryView),
   rule: Type.String({ description: 'The rule that decided, as a sentence.' }),
+  expiresAt,
 })
 export type Explanation = Static<typeof Explanation>
 

@@ -19,6 +19,7 @@ export class ServedNode implements AsyncDisposable {
     this.server = new ControlServer(node, {
       dataDirectory: this.directory,
       version: '0.0.1',
+      entriesMax: 250_000,
       log: silentLog,
       settings: () => [{ name: 'cluster', value: 'test', source: 'default' }],
       hints: () => new Map([['1234@default', parseHint('Custom:door&PJSIP/alice')]]),
@@ -35,6 +36,7 @@ export class ServedNode implements AsyncDisposable {
       mdns: false,
       listen: ['127.0.0.1:0'],
       peers,
+      entriesMax: options.entriesMax,
       channels: ['device_state', 'mwi', 'shared_db'],
     })
     await node.start()

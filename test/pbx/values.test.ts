@@ -67,7 +67,14 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
   test('the commands of the page', async () => {
     const output = await a.run(`set -e\n${example('values.md', 'db put desk')}`)
     expect(output).toMatch(/^5001\n.*\ndesk\/104 +5001\ndesk\/104 is 5001\. pbx1 set it last/)
+    expect(output).toMatch(/deleted 1 value$/)
     await expect(a.run('lampfield db get desk 104')).rejects.toMatchObject({ code: 1 })
+  })
+
+  test("a family is copied from Asterisk's database, and the console lists it as Asterisk does", async () => {
+    await a.run(`asterisk -rx 'database put cidname 5551234 "Smith: Jo"'; asterisk -rx 'database put cidname 007 +4930123'`)
+    expect(await a.run(example('backup.md', 'asterisk -rx'))).toBe('imported 2 values')
+    expect(await a.run("lampfield -rx 'database show cidname'")).toBe(await a.run("asterisk -rx 'database show cidname'"))
   })
 
   test('the lamp of a script that has died goes out, also if its node is killed meanwhile', async () => {

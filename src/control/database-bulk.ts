@@ -1,0 +1,112 @@
+/** Changes many shared values at once: checks all of them, and then writes them in steps. */
+import { setImmediate } from 'node:timers/promises'
+import type { Node } from '../cluster/node.ts'
+import { databaseChannel, keyFaultOf } from '../model/channel.ts'
+import { databaseTextFault, forwardings } from '../model/database.ts'
+import { invalid, LampfieldError } from '../model/error.ts'
+import type { DatabaseValue, Progress } from './schemas.ts'
+
+/** As many values as a cluster has entries by default. As JSON, a value takes up to five lines, and some 50 bytes more than in CSV. */
+export const importLimits = { values: 250_000, megabytes: 50, lines: 1_500_000, requestBytes: 64e6 } as const
+
+/** `Node.set` refuses a longer `ttlMs`. */
+const ttlMaxMs = 24 * 86_400_000
+/** From this part of `entries_max` on, `Node.set` can refuse new keys, also those of lamps. */
+const fullPart = 0.9
+/** The values of a step share one write to the disk. Lamps and heartbeats have their turn between two steps. */
+const valuesPerStep = 500
+
+export type Report = (progress: Progress) => void
+
+/** A family such as `desk` or `AMPUSER/100` has the keys below it, and the key of its own name. Without a family: all keys. */
+export const isInFamily = (key: string, family: string | undefined): boolean =>
+  family === undefined || `${key}/`.startsWith(`${family.replaceAll(/^\/|\/$/g, '')}/`)
+
+/** States why a node would refuse to import a value, or returns undefined. */
+export function importFault({ key, value, expiresAt = 0 }: DatabaseValue): string | undefined {
+  const isTooLate = expiresAt - Date.now() > ttlMaxMs
+  const expiryFault = isTooLate ? 'a value expires within 24 days: give an earlier time, or none' : undefined
+  return keyFaultOf(databaseChannel, key)?.replace('a name', 'a key') ?? databaseTextFault(value) ?? expiryFault
+}
+
+/** Runs one import or deletion at a time, so that each is checked against what the last one left. Nothing has changed before the first report. */
+export class BulkWriter {
+  #last: Promise<unknown> = Promise.resolve()
+
+  constructor(
+    readonly node: Node,
+    readonly entriesMax: number,
+  ) {}
+
+  /** Writes all values anew, but for expired ones and forwardings, which HTTP must not set. */
+  import(values: readonly DatabaseValue[], report: Report): Promise<void> {
+    return this.#inTurn(async () => {
+      const refused = values.findIndex((value) => importFault(value) !== undefined)
+      if (refused >= 0) throw invalid(`nothing was imported, because of value ${refused + 1}: ${importFault(values[refused]!)}`)
+      const allowed = values.filter(({ key }) => !key.startsWith(forwardings))
+      const current = allowed.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
+      this.#demandRoom(current)
+      const skipped = { expired: allowed.length - current.length, forwardings: values.length - allowed.length }
+      await inSteps(
+        current,
+        ({ key, value, expiresAt }) =>
+          this.node.set(databaseChannel, key, value, expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) }),
+        (done) => report({ done, total: current.length, ...skipped }),
+      )
+    })
+  }
+
+  deleteFamily(family: string, report: Report): Promise<void> {
+    return this.#inTurn(async () => {
+      if (!/[^/]/.test(family)) throw invalid('name the family to delete, such as desk')
+      const values = this.node.list(databaseChannel).filter(({ key }) => isInFamily(key, family))
+      await inSteps(
+        values,
+        ({ key }) => this.node.unset(databaseChannel, key),
+        (done) => report({ done, total: values.length, expired: 0, forwardings: 0 }),
+      )
+    })
+  }
+
+  #inTurn(work: () => Promise<void>): Promise<void> {
+    const turn = this.#last.then(work)
+    this.#last = turn.catch(() => {})
+    return turn
+  }
+
+  /** A key that another server has set takes an entry on this one too. */
+  #demandRoom(values: readonly DatabaseValue[]): void {
+    const { node, entriesMax } = this
+    const added = values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length
+    const live = node.members().filter(({ status }) => status !== 'dead' && status !== 'left')
+    const present = live.reduce((sum, { entries }) => sum + entries, 0)
+    if (added === 0 || present + added < fullPart * entriesMax) return
+    throw new LampfieldError(
+      'limit-reached',
+      `nothing was imported: the cluster has ${present} entries, and ${added} more would reach ${fullPart * 100} % of entries_max (${entriesMax}). ` +
+        `Raise it above ${Math.ceil((present + added) / fullPart)} on all servers, and restart their nodes`,
+    )
+  }
+}
+
+/** A full disk does not stop it, because the node has such values in memory and writes them later. Its error follows the last step. */
+async function inSteps(
+  values: readonly DatabaseValue[],
+  change: (value: DatabaseValue) => Promise<unknown>,
+  report: (done: number) => void,
+): Promise<void> {
+  let notKept: LampfieldError | undefined
+  report(0)
+  for (let done = 0; done < values.length;) {
+    const step = values.slice(done, done + valuesPerStep)
+    for (const result of await Promise.allSettled(step.map(change))) {
+      if (result.status === 'fulfilled') continue
+      const { code, message } = result.reason as LampfieldError
+      if (code !== 'not-kept') throw new LampfieldError(code, `only some of the values were changed, so repeat the command: ${message}`)
+      notKept ??= new LampfieldError(code, `all values were changed, but not on the disk of this server: ${message}`)
+    }
+    report((done += step.length))
+    await setImmediate()
+  }
+  if (notKept !== undefined) throw notKept
+}
