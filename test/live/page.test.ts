@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import axe from 'axe-core'
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
-import { afterAll, beforeAll, expect, test as anyTest } from 'vitest'
+import { afterAll, beforeAll, expect, test as anyTest, vi } from 'vitest'
 import { ServedNode } from '../control/served-node.ts'
 import { has } from '../machine.ts'
 import { Server } from './site.ts'
@@ -77,6 +77,23 @@ test('the page lists shared texts, and shows them as text', async () => {
   await page.locator('#feed li', { hasText: 'desk/104 <b>5001</b>' }).waitFor()
   await alpha.node.unset('shared_db', 'desk/104')
   await page.locator('#values').waitFor({ state: 'detached' })
+  await page.close()
+})
+
+test('the page shows the expiry that its node reports, also a new one of an unchanged value', async (t) => {
+  let expiresAt = Date.UTC(2031, 11, 24, 18)
+  await beta.node.set('shared_db', 'visitor/1', 'lobby')
+  const explanation = beta.node.explain('device_state', 'Custom:door')
+  vi.spyOn(beta.node, 'list').mockImplementation(() => [{ key: 'visitor/1', value: 'lobby', expiresAt }])
+  vi.spyOn(beta.node, 'explain').mockReturnValue({ ...explanation, entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })) })
+  t.onTestFinished(() => void vi.restoreAllMocks())
+  const page = await open(beta.url, { locale: 'en-US', timezoneId: 'UTC' })
+  await page.locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24 18:00:00' }).waitFor()
+  expiresAt += 60_000
+  await page.locator('#values li', { hasText: 'expires Dec 24 18:01:00' }).waitFor()
+  await page.locator(lamp('Custom:door')).click()
+  await page.getByRole('dialog').getByText('expires Dec 24 18:00:00').waitFor()
+  await beta.node.unset('shared_db', 'visitor/1')
   await page.close()
 })
 

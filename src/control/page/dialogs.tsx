@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Check, Explanation, History, Member } from '../schemas.ts'
 import { colourOf, Mark, Name } from './lamps.tsx'
 import { ask, type Live } from './live.ts'
-import { clockTime, wordOf } from './words.ts'
+import { clockTime, expiryNote, wordOf } from './words.ts'
 
 const checkMaxMs = 15_000
 const hourMs = 3_600_000
@@ -88,11 +88,12 @@ export function Explain({ device, state, heard, onClose }: ExplainProps): JSX.El
     <Sheet id="explain" title={title} error={error} onClose={onClose}>
       <p class="rule">{answer?.rule}</p>
       <ul>
-        {answer?.entries.map(({ entity, name, value, time, status, counted }) => (
+        {answer?.entries.map(({ entity, name, value, time, status, counted, expiresAt }) => (
           <li key={entity} class={counted ? '' : 'ignored'}>
             <Mark state={value} /> <b>{name}</b> <span>{wordOf(value)}</span>
             <small>
               {time === 0 ? 'since before it joined' : `since ${new Date(time).toLocaleString(undefined, { hour12: false })}`}
+              {expiryNote(expiresAt)}
               {counted ? '' : ` · does not count (${status})`}
             </small>
           </li>

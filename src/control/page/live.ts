@@ -1,5 +1,5 @@
 /** Keeps the page's copy of the cluster state current. */
-import type { EndEvent, Explanation, Hint, Member, NodeInfo, ResetEvent, SnapshotEvent, StreamedEvent } from '../schemas.ts'
+import type { DatabaseValue, EndEvent, Explanation, Hint, Member, NodeInfo, ResetEvent, SnapshotEvent, StreamedEvent } from '../schemas.ts'
 
 /** The cluster state of a key, and the server with the newest report. */
 export interface Known {
@@ -12,6 +12,8 @@ export interface Known {
 /** Round trips and the like come with no event. The question also finds out that a silent connection is dead. */
 const askEveryMs = 2000
 const hintsEveryMs = 30_000
+/** A new expiry of an unchanged value comes with no event either. The node reads all values to answer, so with 100,000 it is asked every 30 s. */
+const expiriesEveryMsPerValue = 0.3
 const answerMaxMs = 4000
 /** In a storm the page gets ten parts a second. People see no more, and the node has other work. */
 const gatherMs = 100
@@ -39,6 +41,8 @@ export class Live {
   node: NodeInfo | undefined
   members: readonly Member[] = []
   hints: readonly Hint[] = []
+  /** When shared values expire, by key. */
+  expiries: Map<string, number | undefined> = new Map()
   /** Newest first. */
   feed: readonly StreamedEvent[] = []
   /** `refused`: the node wants another token. */
@@ -60,6 +64,7 @@ export class Live {
   #isAsking = false
   #failures = 0
   #hintsAt = -Infinity
+  #expiriesAt = -Infinity
 
   constructor(readonly onChange: () => void) {
     setInterval(() => document.hidden || void this.#look(), askEveryMs)
@@ -110,6 +115,7 @@ export class Live {
       this.#hintsAt = performance.now()
     }
     void this.#rememberDead()
+    void this.#askExpiries()
     this.onChange()
   }
 
@@ -204,9 +210,20 @@ export class Live {
   #change(channel: string, key: string, value: unknown, by: string): void {
     const states = this.states[channel]
     if (states === undefined) return
+    if (channel === 'shared_db') this.expiries.delete(key)
     if (value === null || !states.has(key)) this.#sortedKeys.delete(channel)
     if (value === null) states.delete(key)
     else states.set(key, { value, by })
+  }
+
+  async #askExpiries(): Promise<void> {
+    const { size } = this.states['shared_db']!
+    if (size === 0 || performance.now() - this.#expiriesAt < size * expiriesEveryMsPerValue) return
+    this.#expiriesAt = performance.now()
+    const values = await ask<DatabaseValue[]>('/db?expiring=true').catch(() => undefined)
+    if (values === undefined) return
+    this.expiries = new Map(values.map(({ key, expiresAt }) => [key, expiresAt]))
+    this.onChange()
   }
 
   /** Fetches the last states of servers that died, once each, and drops those of servers that are back or forgotten. */

@@ -8,7 +8,7 @@ import type { Member, StreamedEvent } from '../schemas.ts'
 import { Name } from './lamps.tsx'
 import { ask, type Live } from './live.ts'
 import type { Findable, Search } from './search.ts'
-import { clockTime, messagesOf, shortTime, span, wordOf, words } from './words.ts'
+import { clockTime, expiryNote, messagesOf, shortTime, span, wordOf, words } from './words.ts'
 
 /** A long list grows by so many lines. */
 const listStep = 50
@@ -351,6 +351,7 @@ export function Values({ live, search }: SearchedProps): JSX.Element | null {
             </span>{' '}
             <small>
               <Name>{server}</Name>
+              {expiryNote(live.expiries.get(key))}
             </small>
           </li>
         )}

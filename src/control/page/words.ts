@@ -31,6 +31,9 @@ export const clockTime = (time: string | number): string => timeWith(clock, time
 /** With minutes only. */
 export const shortTime = (time: string | number): string => timeWith(minutes, time)
 
+/** Follows the other details of a value. It is empty for one that does not expire. */
+export const expiryNote = (expiresAt: number | undefined): string => (expiresAt === undefined ? '' : ` · expires ${clockTime(expiresAt)}`)
+
 /** A duration for people. */
 export function span(ms: number): string {
   if (ms < 1000) return `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`
