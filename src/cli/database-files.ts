@@ -13,17 +13,17 @@ export interface Fault {
   readonly fault: string
 }
 
-/** Reads any of the formats. The content decides which one it is, and lines above a CSV header or a listing are a title. */
+/** Reads any of the formats. The content decides which one it is, and lines above its beginning are a title. */
 export function rowsOf(text: string): (Row | Fault)[] {
-  if (/^\s*(\[\s*([{\]]|$)|\{)/.test(text)) return jsonRows(text)
   const lines = text.split('\n')
   for (const [at, line] of lines.entries()) {
+    if (/^\s*(\[\s*([{\]]|$)|\{)/.test(line)) return jsonRows(lines.slice(at).join('\n'), at + 1)
     const header = headerOf(line)
     if (header !== undefined) return csvRows(lines.slice(at + 1).join('\n'), at + 2, header)
-    // A first value that has lost its slash is no title.
-    if (listedValue.test(line.trim()) || /^\s*[^\s/]+\/\S+\s*:\s/.test(line) || listingEnd.test(line))
-      return listingRows(lines.slice(at), at + 1)
   }
+  // A first value that has lost its slash is no title.
+  const first = lines.findIndex((line) => listedValue.test(line.trim()) || /^\s*[^\s/]+\/\S+\s*:\s/.test(line) || listingEnd.test(line))
+  if (first >= 0) return listingRows(lines.slice(first), first + 1)
   const formats = 'CSV below the header key,value, the output of "lampfield db show --json", or that of "database show" in Asterisk'
   return [{ line: 1, fault: `${text.trim() === '' ? 'the file is empty' : 'the format is unknown'}: give ${formats}` }]
 }
@@ -95,7 +95,7 @@ interface Header {
 }
 
 function headerOf(line: string): Header | undefined {
-  if (!/key/i.test(line)) return undefined
+  if (!/key/i.test(line) || listedValue.test(line)) return undefined
   return [',', ';', '\t', '|']
     .map((delimiter) => ({ delimiter, fields: line.split(delimiter).map(fieldOf) }))
     .find(({ fields }) => fields.includes('key') && fields.includes('value'))
@@ -106,13 +106,15 @@ function csvRows(text: string, firstLine: number, { delimiter, fields }: Header)
   if (twice !== undefined) return [{ line: firstLine - 1, fault: `there are two columns for ${twice}: rename or remove one` }]
   const rows: (Row | Fault)[] = []
   let line = firstLine
-  const take = (cells: string[]): null => {
+  const take = (record: string[]): null => {
+    // Also inside quotation marks, which a spreadsheet sets only around some cells.
+    const cells = record.map((cell) => cell.trim())
     if (cells.slice(fields.length).some(Boolean))
       rows.push({ line, fault: 'there are more cells than in the header: put a value that contains the separator in quotation marks' })
     else if (/^\d([.,]\d+)?E\+\d\d$/.test(cells[fields.indexOf('value')] ?? ''))
       rows.push({ line, fault: 'a spreadsheet has rounded this number: format the column as text, and enter the number again' })
     else if (cells.some(Boolean)) rows.push(rowOf(line, fields, cells.map(unguarded)))
-    line += cells.join('').split('\n').length
+    line += record.join('').split('\n').length
     return null
   }
   try {
@@ -127,10 +129,10 @@ function csvRows(text: string, firstLine: number, { delimiter, fields }: Header)
 // JSON
 
 /** Parses each object by itself, because `JSON.parse` does not tell lines. */
-function jsonRows(text: string): (Row | Fault)[] {
+function jsonRows(text: string, firstLine: number): (Row | Fault)[] {
   const rows: (Row | Fault)[] = []
   const expected = 'write each value as {"key": "desk/104", "value": "5001"}'
-  let line = 1
+  let line = firstLine
   for (const [part, object, other] of text.matchAll(
     /[\s,[\]]+|(\{[^{}"]*(?:"[^"\\\n]*(?:\\.[^"\\\n]*){0,2000}"[^{}"]*){0,100}\})|([^])/gy,
   )) {

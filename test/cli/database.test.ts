@@ -81,6 +81,7 @@ describe('import', () => {
   const saved: Record<string, (text: string) => string | Uint8Array> = {
     'as it is': (text) => text,
     'with a byte-order mark and CRLF': (text) => `\ufeff${text.replaceAll('\n', '\r\n')}`,
+    'with a title': (text) => `Keys and values, 2021\n\n${text}`,
     'with CR': (text) => text.replaceAll('\n', '\r'),
     'in UTF-16': (text) => Buffer.from(`\ufeff${text}`, 'utf16le'),
     'in Windows-1252': (text) => Buffer.from(text.replace('’', '\x92').replace('€', '\x80'), 'latin1'),
@@ -92,8 +93,8 @@ describe('import', () => {
       Object.entries(saved).map(([how, save]) => [`${format} ${how}`, save(text)] as const),
     ),
     ...[';', '\t', '|', ' , '].map((separator) => [`CSV with ${JSON.stringify(separator)}`, table(separator)] as const),
-    ['CSV with a title and empty rows', `sep=;\n"Values of the 5" desks;\n;\n${table(';').replaceAll('\n', ';\n;;\n')}`],
-    ['CSV with other columns', '"Note","VALUE","Family"," Key"\nx,"Zoë’s, 5 €",cidname,5551234\n"two\nlines",007,desk,104\n,,desk,105'],
+    ['CSV with a title and empty rows', `sep=;\nDesks/phones: all\n"Values of the 5" desks;\n;\n${table(';').replaceAll('\n', ';\n;;\n')}`],
+    ['CSV with other columns', '"Note","VALUE","Family"," Key"\nx," Zoë’s, 5 € ",cidname,5551234\n"two\nlines",007,desk,104\n,,desk,105'],
     ['a listing with its prompts', `pbx1*CLI> database show\n${formats["Asterisk's listing"]}pbx1*CLI> \n`],
   ])('%s gives the same values', async (_, content) => {
     expect(await imports(content)).toEqual({ code: 0, out: 'imported 3 values\n', err: '' })
