@@ -1,4 +1,7 @@
-/** Whatever the program and the library of c085828 (release 0.3.2) offer, those of today offer too. `../promises` holds what each thing does. */
+/**
+ * Whatever the programs and the libraries of c085828 (release 0.3.2) and a9c76c5 (release 0.4.1) offer, those of today offer too. `../promises` holds
+ * what each thing does.
+ */
 import { execFile, spawn } from 'node:child_process'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
@@ -8,16 +11,19 @@ import { freePort, makeDirectory } from '../machine.ts'
 import { until } from '../wait.ts'
 
 const directory = makeDirectory()
-const programs = [await bundleRevision('c085828'), await bundle('src/cli/main.ts')] as const
+const releases = [await bundleRevision('c085828'), await bundleRevision('a9c76c5')]
+const programs = [await bundle('src/cli/main.ts'), ...releases]
 
 const output = async (program: string, ...args: readonly string[]): Promise<string> =>
   (await promisify(execFile)(process.execPath, [program, ...args])).stdout
 const found = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map(([, name]) => name!)
 
-/** `least` shows that the earlier release was read at all. */
-function expectKept([before, today]: readonly (readonly string[])[], least: number): void {
-  expect(new Set(before).size).toBeGreaterThan(least)
-  expect(before!.filter((name) => !today!.includes(name))).toEqual([])
+/** `least` shows that each earlier release was read at all. */
+function expectKept([today, ...earlier]: readonly (readonly string[])[], least: number): void {
+  for (const before of earlier) {
+    expect(new Set(before).size).toBeGreaterThan(least)
+    expect(before.filter((name) => !today!.includes(name))).toEqual([])
+  }
 }
 
 /** A command, its flags, and the same of the commands below it. */
@@ -65,7 +71,7 @@ async function servedBy(program: string, t: TestContext): Promise<string[]> {
 }
 
 test('each route, parameter, field and metric is kept', async (t) => {
-  expectKept([await servedBy(programs[0], t), await servedBy(programs[1], t)], 200)
+  expectKept(await Promise.all(programs.map((program) => servedBy(program, t))), 200)
 })
 
 test('each export of the library is kept, with its methods', async () => {
@@ -78,6 +84,6 @@ test('each export of the library is kept, with its methods', async () => {
       ...Object.getOwnPropertyNames(value.prototype ?? {}).map((member) => `${name}.${member}`),
     ])
   }
-  const sources = [join(dirname(programs[0]), '../../src'), join(import.meta.dirname, '../../src')]
+  const sources = [import.meta.dirname, ...releases.map(dirname)].map((folder) => join(folder, '../../src'))
   expectKept(await Promise.all(sources.map(exportsOf)), 70)
 })
