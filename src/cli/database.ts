@@ -22,6 +22,8 @@ export async function importFile(client: ControlClient, path: string, family: st
     throw refusal(...shown, ...(faults.length > faultsShown ? [`and ${counted(faults.length - faultsShown, 'more fault')}`] : []))
   }
   if (values.length > importLimits.values) throw refusal(`${name} has more than ${counted(importLimits.values, 'value')}: divide the file`)
+  if (Buffer.byteLength(JSON.stringify({ values })) > importLimits.requestBytes)
+    throw refusal(`the values of ${name} take more than ${importLimits.requestBytes / 1e6} MB as JSON: divide the file`)
   if (values.length === 0 && family !== undefined) throw refusal(`${name} has no value of the family ${family}, in which case matters`)
   const { total, expired, forwardings } = await client.importValues(values, progressOn(terminal.stderr))
   terminal.stdout.write(`imported ${counted(total, 'value')}\n`)

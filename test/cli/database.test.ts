@@ -88,7 +88,7 @@ describe('import', () => {
     'with empty lines and other spaces': (text) => `\n${text.replaceAll(/ *\n/g, ' \n\n')}`,
   }
 
-  test.each([
+  test.each<readonly [string, string | Uint8Array]>([
     ...Object.entries(formats).flatMap(([format, text]) =>
       Object.entries(saved).map(([how, save]) => [`${format} ${how}`, save(text)] as const),
     ),
@@ -163,7 +163,7 @@ describe('import', () => {
     expect(await importsThere(csv(room + 1))).toMatchObject({ code: 1, err: expect.stringContaining('entries_max (1000)') })
     expect(shared(small)).toEqual({})
     const both = await Promise.all([importsThere(csv(room, 'a')), importsThere(csv(room, 'b'))])
-    expect([both.map(({ code }) => code).sort(), Object.keys(shared(small)).length]).toEqual([[0, 1], room])
+    expect([both.map(({ code }) => code).sort((a, b) => a - b), Object.keys(shared(small)).length]).toEqual([[0, 1], room])
     expect((await importsThere(csv(room, both[0].code === 0 ? 'a' : 'b'))).code).toBe(0)
     await small.node.set('device_state', 'PJSIP/new', 'INUSE')
   })
