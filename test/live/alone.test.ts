@@ -54,7 +54,7 @@ const cases: [name: string, servers: readonly ServerOptions[], reason: RegExp, p
   ],
 ]
 
-/** With a default route, `@libp2p/mdns` asks and answers too, every 10 s. It names all private addresses, and loopback first. */
+/** Docker's bridge has the same address on every host. */
 const networks: Readonly<Record<string, (host: string) => void>> = {
   'without a default route': () => {},
   'with a default route and Docker': (host) => {

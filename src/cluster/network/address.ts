@@ -57,6 +57,13 @@ export async function lookUp(address: string): Promise<string[]> {
 
 export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)
 
+/** The addresses without peer IDs. The loopback addresses of another host are those of this one, so they count only if there are no others. */
+export function reachable(addresses: readonly { toString(): string }[]): string[] {
+  const all = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
+  const outside = all.filter((address) => !isLoopback(address))
+  return outside.length > 0 ? outside : all
+}
+
 /** Puts last the addresses of another node that lead to this host. Every host has loopback, and many have the same bridge of Docker. */
 export function elsewhereFirst(addresses: readonly string[], own: readonly string[]): string[] {
   const isHere = (address: string): boolean => isLoopback(address) || own.some((each) => hostOf(each) === hostOf(address))

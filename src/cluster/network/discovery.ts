@@ -1,7 +1,7 @@
 /**
- * Tells the local networks that this node is there, and hears the others. `@libp2p/mdns` 12.0.34 sends only by the default route and over IPv4,
- * and names private addresses only. This adds the rest: each network card, IPv6, and all addresses of a card. One side that hears the other is
- * enough, because it connects.
+ * Tells the local networks that this node is there, and hears the others: on each network card, over IPv4 and IPv6, with the DNS records of libp2p.
+ * One side that hears the other is enough, because it connects. `@libp2p/mdns` 12.0.34 is not used: it sends only by the default route, and a timer
+ * in it ends the process when no file descriptor is free.
  *
  * Of nodes that have found each other, only the one with the smallest peer ID goes on announcing. The others answer when they hear a new one.
  */
@@ -10,7 +10,7 @@ import { BlockList } from 'node:net'
 import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
-import { hostOf } from './address.ts'
+import { hostOf, reachable } from './address.ts'
 import { every, systemClock, type Cancel } from '../environment.ts'
 
 const port = 5353
@@ -182,21 +182,27 @@ export class Discovery {
     })
     const [first] = found
     const cluster = texts.find((text) => text.startsWith('cluster='))?.slice(8)
-    // An announcement comes over IPv4 and over IPv6, with the same addresses. An answer of `@libp2p/mdns` has no cluster, and begins with loopback.
+    // An announcement comes over IPv4 and over IPv6, with the same addresses. An answer of `@libp2p/mdns`, in earlier releases, has no cluster, and begins with loopback.
     if (tag !== serviceTag) return onStranger(cluster === undefined || first === undefined ? host : hostOf(first.address), cluster)
+    // Earlier releases ask when they start.
+    if (packet.type === 'query') return this.#answer()
     const addresses = found.map(({ address }) => address)
     if (first === undefined || first.by === peer) return
     if (cluster !== undefined) this.#noteAnnouncement(first.by, host)
-    onPeer(first.by, addresses, isOnLink)
+    onPeer(first.by, reachable(addresses), isOnLink)
   }
 
-  /** A new node must hear this one: it may wait for a dial, or let this one in only then. Answers follow each other no faster than ticks. */
+  /** A new node must hear this one: it may wait for a dial, or let this one in only then. */
   #noteAnnouncement(peer: string, host: string): void {
     const [known, now] = [this.#heard.get(peer), systemClock.now()]
     if (this.#heard.size < heardMax) this.#heard.set(peer, { hosts: (known?.hosts ?? new Set<string>()).add(host), at: now })
-    if (known !== undefined || this.options.isConnected(peer)) return
+    if (known === undefined && !this.options.isConnected(peer)) this.#answer()
+  }
+
+  /** Answers follow each other no faster than ticks. */
+  #answer(): void {
     this.#isAnswerDue = true
-    if (now >= this.#announcedAt + tickMs) this.#announceEverywhere()
+    if (systemClock.now() >= this.#announcedAt + tickMs) this.#announceEverywhere()
   }
 }
 
