@@ -1,10 +1,10 @@
 /** Reads the addresses that people write into multiaddresses, and chooses where a node listens. */
 import { createHash } from 'node:crypto'
-import { lookup } from 'node:dns/promises'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
 import { invalid } from '../../model/error.ts'
+import { resolveName } from './resolver.ts'
 
 /** The port of a node whose user chose none. */
 const defaultPort = 4001
@@ -44,15 +44,12 @@ export const hostOf = (address: string): string => address.split('/')[2]!
 
 export const isName = (address: string): boolean => /^\/dns[46]?\//.test(address)
 
-/**
- * All addresses of a name: those of the family that the multiaddress names, or else the others. The resolver has its own time limits, such as 5 s for
- * a name server that is dead.
- */
-export async function lookUp(address: string): Promise<string[]> {
+/** All addresses of a name: those of the family that the multiaddress names, or else the others. */
+export async function lookUp(address: string, signal: AbortSignal): Promise<string[]> {
   const [, kind, name = '', ...rest] = address.split('/')
-  const all = await lookup(name, { all: true })
-  const preferred = all.filter(({ family }) => family === (kind === 'dns6' ? 6 : 4))
-  return (preferred.length > 0 ? preferred : all).map((found) => `/ip${found.family}/${found.address}/${rest.join('/')}`)
+  const all = await resolveName(name, signal)
+  const preferred = all.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
+  return (preferred.length > 0 ? preferred : all).map((host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`)
 }
 
 export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)

@@ -1,8 +1,8 @@
 /** Admission decides by its address whether a host may connect with a node that has no cluster key. */
-import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
 import type { Clock, Log } from '../environment.ts'
 import { hostOf } from './address.ts'
+import { resolveName } from './resolver.ts'
 
 /** Strangers must not make this node ask a name server more often. */
 const lookupMs = 5000
@@ -34,6 +34,8 @@ export class Admission {
     readonly known: () => readonly string[],
     readonly clock: Clock,
     readonly log: Log,
+    /** Cancels the lookups. */
+    readonly signal: AbortSignal,
   ) {}
 
   /** Whether the host at this multiaddress may begin a handshake. */
@@ -47,8 +49,8 @@ export class Admission {
 
   #lookUp(names: readonly string[]): Promise<string[]> {
     if (this.clock.now() >= this.#named.at + lookupMs) {
-      const found = Promise.all([...new Set(names)].map((name) => lookup(name, { all: true }).catch(() => [])))
-      const hosts = found.then((all) => all.flat().map(({ address }) => address)).finally(() => (this.#named.at = this.clock.now()))
+      const found = Promise.all([...new Set(names)].map((name) => resolveName(name, this.signal).catch(() => [])))
+      const hosts = found.then((all) => all.flat()).finally(() => (this.#named.at = this.clock.now()))
       this.#named = { hosts, at: Number.POSITIVE_INFINITY }
     }
     return this.#named.hosts

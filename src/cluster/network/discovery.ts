@@ -6,11 +6,13 @@
  * Of nodes that have found each other, only the one with the smallest peer ID goes on announcing. The others answer when they hear a new one.
  */
 import { createSocket, type Socket } from 'node:dgram'
+import { once } from 'node:events'
 import { BlockList } from 'node:net'
-import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
+import type { NetworkInterfaceInfo } from 'node:os'
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
 import { hostOf, reachable } from './address.ts'
+import { networkCards } from './cards.ts'
 import { every, systemClock, type Cancel } from '../environment.ts'
 
 const port = 5353
@@ -56,6 +58,7 @@ export interface DiscoveryOptions {
 
 export class Discovery {
   readonly #sockets = new Map<Family, Socket>()
+  #isStopped = false
   #cancel: Cancel = () => {}
   /** The nodes that have announced themselves of late, and from which addresses. */
   readonly #heard = new Map<string, { readonly hosts: Set<string>; readonly at: number }>()
@@ -67,12 +70,12 @@ export class Discovery {
   constructor(readonly options: DiscoveryOptions) {}
 
   async start(): Promise<void> {
-    await Promise.all((['udp4', 'udp6'] as const).map((family) => this.#open(family)))
-    this.#cancel = every(systemClock, tickMs, () => this.#tick())
-    this.#tick()
+    this.#cancel = every(systemClock, tickMs, () => void this.#tick())
+    await this.#tick()
   }
 
   stop(): void {
+    this.#isStopped = true
     this.#cancel()
     for (const socket of this.#sockets.values()) socket.close()
     this.#sockets.clear()
@@ -81,30 +84,39 @@ export class Discovery {
   async #open(family: Family): Promise<void> {
     // A socket that is bound to the group gets no unicast, and routers do not forward this group. In IPv6 the sender's address shows the link.
     const bound = family === 'udp4' && process.platform === 'linux' ? groups.udp4 : undefined
-    const bind = (to: number): Promise<Socket> =>
-      new Promise((resolve, reject) => {
-        const socket = createSocket({ type: family, reuseAddr: true, ipv6Only: family === 'udp6' })
-        socket.once('error', reject).bind(to, to === port ? bound : undefined, () => resolve(socket.off('error', reject)))
-      })
+    const bind = async (to: number): Promise<Socket> => {
+      const socket = createSocket({ type: family, reuseAddr: true, ipv6Only: family === 'udp6' })
+      try {
+        await once(socket.bind(to, to === port ? bound : undefined), 'listening')
+        return socket
+      } catch (error) {
+        socket.close()
+        throw error
+      }
+    }
     try {
       const socket = await bind(port).catch((error: NodeJS.ErrnoException) => {
         if (error.code !== 'EADDRINUSE') throw error
         this.options.onPortTaken()
         return bind(0)
       })
+      if (this.#isStopped) return void socket.close()
       const isGroupOnly = socket.address().address === groups.udp4
       // A card that went away makes errors until the next tick.
       socket.on('error', () => {}).on('message', (data, { address }) => this.#hear(data, address, isGroupOnly || address.includes('%')))
-      socket.setMulticastTTL(255)
       this.#sockets.set(family, socket)
+      // The new socket has joined no group and announced nothing.
+      this.#cards = []
+      socket.setMulticastTTL(255)
     } catch {
-      // This machine does not have both families.
+      // This machine does not have both families, or no file descriptor is free. The next tick tries again.
     }
   }
 
-  #tick(): void {
+  async #tick(): Promise<void> {
+    for (const family of ['udp4', 'udp6'] as const) if (!this.#sockets.has(family)) await this.#open(family)
     const own = this.options.addresses()
-    const all = Object.entries(networkInterfaces()).map(([name, infos = []]): Card => {
+    const all = Object.entries(networkCards()).map(([name, infos = []]): Card => {
       const addresses = own.filter((address) => infos.some((info) => info.address === hostOf(address)))
       return { name, infos, addresses }
     })

@@ -1,8 +1,8 @@
 /** The key with which a node signs, and the hardware address from which its entity ID can be derived. */
 import { createPublicKey, generateKeyPairSync, sign, verify, type KeyObject } from 'node:crypto'
-import { networkInterfaces } from 'node:os'
 import { publicKeyFromRaw } from '@libp2p/crypto/keys'
 import { peerIdFromPublicKey, peerIdFromString } from '@libp2p/peer-id'
+import { networkCards } from './cards.ts'
 
 /**
  * The key of a running node. Its peer ID contains the public key, so that every node can check a signature. Each start of a node creates a
@@ -47,7 +47,7 @@ export function createIdentity(): Identity {
 }
 
 /** The address of the first network interface that has one of its own, as Asterisk chooses its entity ID, or undefined. */
-export function interfaceEntityId(interfaces = networkInterfaces()): string | undefined {
+export function interfaceEntityId(interfaces = networkCards()): string | undefined {
   const shared = new Set(['00:00:00:00:00:00', 'ff:ff:ff:ff:ff:ff', ...dockerAddresses(interfaces)])
   return Object.values(interfaces)
     .flatMap((infos = []) => infos.map(({ mac }) => mac))
@@ -55,7 +55,7 @@ export function interfaceEntityId(interfaces = networkInterfaces()): string | un
 }
 
 /** The hardware addresses that Docker made from the IPv4 addresses of this container. A container on another host has the same ones. */
-export function dockerAddresses(interfaces = networkInterfaces()): string[] {
+export function dockerAddresses(interfaces = networkCards()): string[] {
   const hex = (part: string): string => Number(part).toString(16).padStart(2, '0')
   const infos = Object.values(interfaces).flatMap((each) => each ?? [])
   return infos.filter(({ mac, address }) => mac === `02:42:${address.split('.').map(hex).join(':')}`).map(({ mac }) => mac)
