@@ -55,7 +55,7 @@ async function openStorage(directory: string): Promise<Storage> {
     const files = await readdir(directory)
     // LevelDB would take such a directory for an empty one and delete what is left.
     if (!files.includes('CURRENT') && files.some((file) => /^MANIFEST-|\.(ldb|log)$/.test(file)))
-      throw new Error('its file CURRENT is missing')
+      throw damaged(directory, 'its file CURRENT is missing')
     const written = files.includes(formatFile) ? await readFile(join(directory, formatFile), 'utf8') : '{}'
     const { format: found = format, version: writer } = JSON.parse(written) as { readonly format?: number; readonly version?: string }
     if (found !== format) {
@@ -154,8 +154,9 @@ class LevelStorage implements Storage {
   }
 
   async close(): Promise<void> {
-    await this.#writing?.catch(() => {})
-    await this.#level?.close()
+    // A value that waits for the present write begins another one, which would open the store again.
+    for (let last; last !== this.#writing; await last?.catch(() => {})) last = this.#writing
+    await this.#release()
   }
 
   async #writePending(): Promise<void> {
@@ -170,9 +171,8 @@ class LevelStorage implements Storage {
     } catch (error) {
       this.#pending = new Map([...pending, ...this.#pending])
       await this.#release()
-      throw new LampfieldError('not-kept', `${this.directory} does not accept data (${reasonOf(error).message}): make room on the disk`, {
-        cause: error,
-      })
+      const sentence = `${this.directory} does not accept data (${reasonOf(error).message})`
+      throw new LampfieldError('not-kept', isFull(error) ? `${sentence}: make room on the disk` : sentence, { cause: error })
     }
   }
 
@@ -205,6 +205,7 @@ function reasonOf(error: unknown): NodeJS.ErrnoException {
   return reason
 }
 
+/** Only what LevelDB or the content of a file shows to be damage is called so, because the remedy gives up the data. */
 function explain(directory: string, error: unknown): LampfieldError {
   if (error instanceof LampfieldError) return error
   const { code, message } = reasonOf(error)
@@ -213,15 +214,15 @@ function explain(directory: string, error: unknown): LampfieldError {
       cause: error,
     })
   }
-  if (/^E[A-Z]+$/.test(code ?? '') || /permission denied|read-only|no space|not a directory|too many open/i.test(message)) {
-    return new LampfieldError(
-      'data-directory-unusable',
-      `${directory} cannot be used (${message}): let this user write there, or choose another one with --data-dir`,
-      { cause: error },
-    )
-  }
+  const isUnreadable = error instanceof SyntaxError || (error as NodeJS.ErrnoException).code === 'LEVEL_DECODE_ERROR'
+  const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): No such file/.test(message)
+  if (code === 'LEVEL_CORRUPTION' || isUnreadable || isIncomplete) return damaged(directory, message, { cause: error })
+  const isForbidden = /permission denied|not permitted|read-only|not a directory/i.test(message)
+  const remedy = isForbidden ? ': let this user write there, or choose another one with --data-dir' : ''
+  return new LampfieldError('data-directory-unusable', `${directory} cannot be used (${message})${remedy}`, { cause: error })
+}
+
+function damaged(directory: string, reason: string, options?: ErrorOptions): LampfieldError {
   const remedy = `restore a copy, or move it away (mv ${directory} ${directory}.damaged) and start again`
-  return new LampfieldError('store-damaged', `the store in ${directory} is damaged (${message}). It was left as it is: ${remedy}`, {
-    cause: error,
-  })
+  return new LampfieldError('store-damaged', `the store in ${directory} is damaged (${reason}). It was left as it is: ${remedy}`, options)
 }
