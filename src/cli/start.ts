@@ -120,7 +120,12 @@ class Service {
   async start(signal: AbortSignal): Promise<void> {
     const [node, log] = [this.#node, this.#log]
     this.#hooks.use(this.#settings.hooks)
-    await node.start({ signal, prepare: async () => this.#bridge?.prepare() })
+    // The bridge uses the node while it prepares, so the signal must not end the node before.
+    const prepare = async (): Promise<void> => {
+      await this.#bridge?.prepare()
+      signal.throwIfAborted()
+    }
+    await node.start({ prepare })
     this.#bridge?.start()
     // The page takes the processor for a while. So the others get the states of this node first.
     if (this.#restart.end()) await node.until(isConnected, { signal: AbortSignal.timeout(meetMaxMs) }).catch(() => {})

@@ -116,6 +116,20 @@ export type Log = Readonly<Record<LogLevel, (message: string, fields?: Readonly<
 /** The default of the library. */
 export const silentLog: Log = { error() {}, warn() {}, info() {}, debug() {} }
 
+/** A node logs from timers and sockets, where an error would end the process. A line that cannot be written is lost. */
+export function guardedLog(log: Log): Log {
+  const guarded =
+    (level: LogLevel): Log[LogLevel] =>
+    (...line) => {
+      try {
+        log[level](...line)
+      } catch {
+        // The disk is full, for example, and there is no other place to say so.
+      }
+    }
+  return { error: guarded('error'), warn: guarded('warn'), info: guarded('info'), debug: guarded('debug') }
+}
+
 /** The part of a pino logger that is used. Other loggers with `(fields, message)` fit too. */
 export type PinoLike = Readonly<Record<LogLevel, (fields: object, message: string) => void>>
 

@@ -5,7 +5,7 @@ import { parseEntityId } from '../model/entity-id.ts'
 import { invalid } from '../model/error.ts'
 import { nameFault } from '../model/name.ts'
 import { parseListen, parsePeer } from './network/address.ts'
-import { silentLog, systemClock, type Clock, type Log } from './environment.ts'
+import { guardedLog, silentLog, systemClock, type Clock, type Log } from './environment.ts'
 import { createIdentity, type Identity } from './network/identity.ts'
 import type { Network } from './network/network.ts'
 import type { Storage } from './storage/storage.ts'
@@ -119,10 +119,10 @@ export function readOptions(options: NodeOptions): Settings {
   if (clusterKeys.length > keysMax) throw invalid(`there are ${clusterKeys.length} cluster keys: use at most ${keysMax}`)
   if (clusterKeys.some(({ length }) => length !== 32)) throw invalid('a cluster key has 32 bytes')
   return {
-    log: silentLog,
     clock: systemClock,
     identity: createIdentity,
     ...options,
+    log: guardedLog(options.log ?? silentLog),
     cluster,
     entityId: entityId === undefined ? undefined : parseEntityId(entityId),
     name,
