@@ -1,11 +1,14 @@
 /** The options of a node, their defaults and their checks. */
 import { hostname } from 'node:os'
-import { databaseChannel, deviceStateChannel, mwiChannel, reducerOf, type AnyChannel, type ChannelReference } from '../model/channel.ts'
+import { isUint8Array } from 'node:util/types'
+import { aBoolean, aFunction, anObject, aNumber, aString, checkedOptions, demand, strings, type Kind, type Kinds } from '../model/arguments.ts'
+import { aChannel, databaseChannel, demandReducer, deviceStateChannel, mwiChannel } from '../model/channel.ts'
+import type { AnyChannel, ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'
 import { invalid } from '../model/error.ts'
 import { nameFault } from '../model/name.ts'
 import { parseListen, parsePeer } from './network/address.ts'
-import { guardedLog, silentLog, systemClock, type Clock, type Log } from './environment.ts'
+import { guardedLog, logLevels, silentLog, systemClock, type Clock, type Log } from './environment.ts'
 import { createIdentity, type Identity } from './network/identity.ts'
 import type { Network } from './network/network.ts'
 import type { Storage } from './storage/storage.ts'
@@ -47,10 +50,10 @@ export interface NodeOptions {
   /** Whether to find nodes on the local network by multicast DNS. Default true. */
   readonly mdns?: boolean
   /**
-   * The cluster key, 32 bytes. Only nodes with the same key can connect. To replace a key while the cluster runs, give several: the first one
+   * The cluster key: 32 bytes, or 64 hexadecimal digits. Only nodes with the same key can connect. To replace a key while the cluster runs, give several: the first one
    * is used to connect with others, and all are accepted. Default: everyone on the network can join.
    */
-  readonly clusterKey?: Uint8Array | readonly Uint8Array[] | undefined
+  readonly clusterKey?: Uint8Array | string | readonly (Uint8Array | string)[] | undefined
   /**
    * Who can connect while there is no cluster key. `known`: loopback, private addresses, servers that are heard by multicast on the own link,
    * `peers`, and the addresses of members. Default `everyone`, with an alarm if this node has a public address.
@@ -105,8 +108,36 @@ export interface Settings extends Omit<NodeOptions, 'clusterKey' | 'channels' | 
 const keysMax = 8
 const channelsMax = 16
 
+const aKey: Kind = { name: '32 bytes or 64 hexadecimal digits', test: (value) => isUint8Array(value) || aString.test(value) }
+
+const kinds: Kinds<NodeOptions> = {
+  cluster: aString,
+  entityId: aString,
+  name: aString,
+  dataDirectory: aString,
+  channels: { name: 'an array', test: Array.isArray },
+  latestDevices: strings,
+  listen: strings,
+  peers: strings,
+  mdns: aBoolean,
+  clusterKey: { ...aKey, test: (value) => [value].flat().every(aKey.test) },
+  admit: aString,
+  heartbeatMs: aNumber,
+  entriesMax: aNumber,
+  log: { name: 'a Log', test: (value) => logLevels.some((level) => aFunction.test(value[level])) },
+  clock: { name: 'a Clock', test: ({ wallMs, now, after }) => [wallMs, now, after].every(aFunction.test) },
+  network: aFunction,
+  storage: aFunction,
+  identity: aFunction,
+}
+
+const channelKinds: Kinds<ChannelOption> = { channel: aChannel, publish: aBoolean, subscribe: aBoolean }
+
 /** Checks the options. Throws `invalid-argument`. */
-export function readOptions(options: NodeOptions): Settings {
+export function readOptions(given: NodeOptions): Settings {
+  const options = checkedOptions('createNode', given, kinds)
+  // A secret that was not found must not open the cluster.
+  if (given.clusterKey === null) demand('the option clusterKey of createNode', null, aKey)
   const { cluster = 'lampfield', name = hostname(), entityId, clusterKey = [], heartbeatMs = 1000, entriesMax = 250_000 } = options
   for (const [option, value] of Object.entries({ cluster, name })) {
     const fault = nameFault(value, 64)
@@ -115,9 +146,8 @@ export function readOptions(options: NodeOptions): Settings {
   if (!(heartbeatMs >= 100 && heartbeatMs <= 60_000)) throw invalid(`heartbeatMs is ${heartbeatMs}: use 100 to 60000`)
   if (!(Number.isInteger(entriesMax) && entriesMax > 0)) throw invalid(`entriesMax is ${entriesMax}: use a whole number above 0`)
   if (![undefined, 'everyone', 'known'].includes(options.admit)) throw invalid(`admit is ${options.admit}: use everyone or known`)
-  const clusterKeys = clusterKey instanceof Uint8Array ? [clusterKey] : clusterKey
+  const clusterKeys = [clusterKey].flat().map(readClusterKey)
   if (clusterKeys.length > keysMax) throw invalid(`there are ${clusterKeys.length} cluster keys: use at most ${keysMax}`)
-  if (clusterKeys.some(({ length }) => length !== 32)) throw invalid('a cluster key has 32 bytes')
   return {
     clock: systemClock,
     identity: createIdentity,
@@ -135,23 +165,35 @@ export function readOptions(options: NodeOptions): Settings {
   }
 }
 
+function readClusterKey(key: Uint8Array | string): Uint8Array {
+  if (typeof key !== 'string' && key.length !== 32) throw invalid(`a cluster key has 32 bytes, and this one has ${key.length}`)
+  if (typeof key !== 'string') return key
+  // A file or a variable can end with a line feed.
+  const digits = key.trim()
+  if (/^[0-9a-f]{64}$/i.test(digits)) return Buffer.from(digits, 'hex')
+  const seen = digits.length === 64 ? 'other characters' : `${digits.length} characters`
+  throw invalid(`a cluster key that is a string has 64 hexadecimal digits, and this one has ${seen}`)
+}
+
 function readChannels(options: NodeOptions): Map<string, OpenChannel> {
   const { channels = ['device_state', 'mwi'], latestDevices = [], dataDirectory, storage } = options
   const open = new Map<string, OpenChannel>()
   for (const option of channels) {
-    const { channel: reference, publish = true, subscribe = true } = isChannelOption(option) ? option : { channel: option }
+    const role = isChannelOption(option) ? option : { channel: option }
+    demand('an item of the option channels', role.channel, aChannel)
+    const { channel: reference, publish = true, subscribe = true } = checkedOptions('an item of channels', role, channelKinds)
     const channel = typeof reference === 'string' ? builtIn(reference, latestDevices) : reference
     if (open.has(channel.name)) throw invalid(`the channel ${channel.name} is given twice`)
     if (typeof reference !== 'string' && channel.persistent !== undefined && dataDirectory === undefined && storage === undefined)
       process.emitWarning(`the channel ${channel.name} is persistent, but nothing is kept: give createNode a dataDirectory`)
-    open.set(channel.name, { channel, publish, subscribe, rule: channel.rule ?? reducerOf(channel, '').name })
+    open.set(channel.name, { channel, publish, subscribe, rule: channel.rule ?? demandReducer(channel, '').name })
   }
   if (open.size > channelsMax) throw invalid(`there are ${open.size} channels: use at most ${channelsMax}`)
   return open
 }
 
 const isChannelOption = (option: ChannelOption | ChannelReference): option is ChannelOption =>
-  typeof option === 'object' && 'channel' in option
+  anObject.test(option) && 'channel' in (option as object)
 
 function builtIn(name: string, latestDevices: readonly string[]): AnyChannel {
   if (name === 'device_state') return deviceStateChannel(latestDevices)

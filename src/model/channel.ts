@@ -1,7 +1,8 @@
 /** Event channels: what a kind of state consists of, and the built-in ones. */
+import { aBoolean, aFunction, aString, checkedOptions, demand, either, warnOnce, type Kind, type Kinds } from './arguments.ts'
 import { databaseKeyFault, databaseTextFault } from './database.ts'
 import { isDeviceState, type DeviceState } from './device-state.ts'
-import { invalid } from './error.ts'
+import { invalid, LampfieldError } from './error.ts'
 import { isMailboxCounts, mailboxFault, type MailboxCounts } from './mailbox.ts'
 import { isCustom, matcher, nameFault } from './name.ts'
 import { deviceStateReducer, latestReducer, mailboxReducer, type Reducer } from './reducer.ts'
@@ -15,7 +16,7 @@ export interface Channel<Value, Summary = Value> {
    * value of another node for which the check or the reducer throws is left out, and an alarm names it.
    */
   readonly value: (value: unknown) => value is Value
-  /** Combines the entries of all live nodes. A function can choose another reducer for each key; it must always choose the same one. */
+  /** Combines the entries of all live nodes: `{ name, reduce }`. A function gets a key and returns its reducer, always the same one. */
   readonly reducer: Reducer<Value, Summary> | ((key: string) => Reducer<Value, Summary>)
   /**
    * Whether the node keeps its own entry of a key on disk and publishes it again after a restart. It needs the option `dataDirectory`. Default:
@@ -24,7 +25,7 @@ export interface Channel<Value, Summary = Value> {
   readonly persistent?: boolean | ((key: string) => boolean)
   /**
    * Whether the newest value of a key counts until it is changed or unset, by any node, also when the node that set it has ended. The reducer
-   * then gets this one entry. The value null stands for a key that was unset. Default: no key.
+   * then gets this one entry, so it cannot add or compare values. The value null stands for a key that was unset. Default: no key.
    */
   readonly lasting?: boolean | ((key: string) => boolean)
   /** @internal Whether `Node.forget` unsets the lasting keys that only the forgotten server has. */
@@ -79,6 +80,26 @@ export type ValueOf<Reference> =
 export type SummaryOf<Reference> =
   Reference extends Channel<any, infer Summary> ? Summary : Reference extends keyof BuiltInValues ? BuiltInValues[Reference] : unknown
 
+/** What the methods of a node take for a channel. */
+export const aChannel: Kind = {
+  name: 'the name of a channel or its definition',
+  test: (value) => typeof value === 'string' || (typeof value?.name === 'string' && aFunction.test(value.value)),
+}
+
+const aReducer: Kind = { name: 'a reducer ({ name, reduce })', test: (value) => aFunction.test(value?.reduce) && !Array.isArray(value) }
+
+const definitionKinds: Kinds<ChannelDefinition<unknown>> = {
+  name: aString,
+  value: either(aFunction, { name: 'a schema', test: (value) => aFunction.test(value?.['~standard']?.validate) }),
+  reducer: either(aReducer, aFunction),
+  persistent: either(aBoolean, aFunction),
+  lasting: either(aBoolean, aFunction),
+  isForgottenWithServer: aBoolean,
+  valueFault: aFunction,
+  keyFault: aFunction,
+  rule: aString,
+}
+
 /** How a node takes part in a channel. */
 export interface ChannelRole {
   readonly channel: string
@@ -104,11 +125,21 @@ export interface ChannelRole {
 export function defineChannel<Value>(definition: ChannelDefinition<Value, NoInfer<Value>>): Channel<Value>
 export function defineChannel<Value, Summary = Value>(definition: ChannelDefinition<Value, Summary>): Channel<Value, Summary>
 export function defineChannel(definition: ChannelDefinition<unknown>): Channel<unknown> {
-  const { name, value, reducer = latestReducer() } = definition
+  const checked = checkedOptions('defineChannel', definition, definitionKinds)
+  const { name, value, reducer = latestReducer() } = checked
+  demand('the name of a channel', name, aString)
   if (!/^[a-z][a-z0-9_]{0,31}$/.test(name)) {
-    throw invalid(`"${name.slice(0, 40)}" is not a channel name: use a lower-case letter and up to 31 letters, digits or underscores`)
+    const rule = 'use up to 32 lower-case letters, digits and underscores, and begin with a letter, as in rate_limit'
+    throw invalid(`"${name.slice(0, 40)}" is not a channel name: ${rule}`)
   }
   if (name === 'device_state' || name === 'mwi') throw invalid(`${name} is a built-in channel: use another name`)
+  demand(`the option value of the channel ${name}`, value, definitionKinds.value)
+  if (checked.lasting === true && typeof reducer === 'object' && reducer.compare === undefined) {
+    warnOnce(
+      `the channel ${name} is lasting, so its reducer ${reducer.name} gets only the newest value of a key and combines nothing: ` +
+        'leave out lasting or the reducer',
+    )
+  }
   if (!('~standard' in value)) return Object.freeze({ ...definition, value, reducer })
   const valueFault = (candidate: unknown): string | undefined => schemaFault(value, candidate)
   const isValue = (candidate: unknown): candidate is unknown => valueFault(candidate) === undefined
@@ -174,6 +205,23 @@ export const databaseChannel: Channel<string> = {
 /** The reducer of one key. */
 export const reducerOf = <Value, Summary>({ reducer }: Channel<Value, Summary>, key: string): Reducer<Value, Summary> =>
   typeof reducer === 'function' ? reducer(key) : reducer
+
+/** The same, but it throws `invalid-argument` if there is none. A function that combines entries is easily written in its place. */
+export function demandReducer(channel: AnyChannel, key: string): Reducer<unknown> {
+  let cause: unknown
+  try {
+    const reducer = reducerOf(channel, key)
+    if (aReducer.test(reducer)) return reducer
+  } catch (error) {
+    cause = error
+  }
+  throw new LampfieldError(
+    'invalid-argument',
+    `the channel ${channel.name} has no reducer for the key "${key.slice(0, 40)}". A function in its option reducer gets a key, and must return ` +
+      "a reducer. To combine entries, write reducer: { name: 'count', reduce: (entries) => entries.length }",
+    { cause },
+  )
+}
 
 /** Whether the node keeps its entry of a key on disk. */
 export const isPersistent = ({ persistent = false }: AnyChannel, key: string): boolean =>

@@ -4,7 +4,7 @@ export type ErrorCode =
   | 'invalid-argument'
   /** Another running node uses the data directory. Nothing changed. */
   | 'data-directory-in-use'
-  /** This user cannot read or write the data directory, or this version does not understand it. Nothing changed. */
+  /** This user cannot read or write the data directory, this version does not understand it, or LevelDB cannot be loaded. Nothing changed. */
   | 'data-directory-unusable'
   /** The store in the data directory is damaged. It was left as it is. */
   | 'store-damaged'

@@ -1,5 +1,6 @@
 /** The virtual network, with cuts, packet loss, suspended hosts and lines between sites. */
 import type { NetworkHandlers } from '../cluster/network/network.ts'
+import { invalid } from '../model/error.ts'
 import type { VirtualClock } from './virtual-clock.ts'
 import { VirtualLine, type LineOptions, type Route } from './virtual-line.ts'
 
@@ -69,10 +70,12 @@ export class VirtualLan {
     this.clock.after(this.random() * noticeMs, () => this.isCut(a, b) && this.host(b).run(() => other.lose(one)))
   }
 
-  /** Cuts all paths between the groups. Hosts that are not named form another group. */
+  /** Cuts all paths between the groups. Hosts that are not named form another group. Throws `invalid-argument` for an unknown name. */
   partition(...groups: readonly (readonly string[])[]): void {
     const groupOf = (name: string): number => groups.findIndex((group) => group.includes(name))
     const names = [...this.#hosts.keys()]
+    const unknown = groups.flat().filter((name) => !this.#hosts.has(name))
+    if (unknown.length > 0) throw invalid(`there is no server ${unknown.map(String).join(', ')}: the servers are ${names.join(', ')}`)
     for (const a of names) for (const b of names) if (a < b && groupOf(a) !== groupOf(b)) this.cut(a, b)
   }
 
