@@ -215,7 +215,8 @@ function explain(directory: string, error: unknown): LampfieldError {
     })
   }
   const isUnreadable = error instanceof SyntaxError || (error as NodeJS.ErrnoException).code === 'LEVEL_DECODE_ERROR'
-  const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): No such file/.test(message)
+  // LevelDB reports a file that is missing or cut off as an I/O error.
+  const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): (No such file|Invalid argument)/.test(message)
   if (code === 'LEVEL_CORRUPTION' || isUnreadable || isIncomplete) return damaged(directory, message, { cause: error })
   const isForbidden = /permission denied|not permitted|read-only|not a directory/i.test(message)
   const remedy = isForbidden ? ': let this user write there, or choose another one with --data-dir' : ''
