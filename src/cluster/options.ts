@@ -1,7 +1,18 @@
 /** The options of a node, their defaults and their checks. */
 import { hostname } from 'node:os'
 import { isUint8Array } from 'node:util/types'
-import { aBoolean, aFunction, anObject, aNumber, aString, checkedOptions, demand, strings, type Kind, type Kinds } from '../model/arguments.ts'
+import {
+  aBoolean,
+  aFunction,
+  anObject,
+  aNumber,
+  aString,
+  checkedOptions,
+  demand,
+  strings,
+  type Kind,
+  type Kinds,
+} from '../model/arguments.ts'
 import { aChannel, databaseChannel, demandReducer, deviceStateChannel, mwiChannel } from '../model/channel.ts'
 import type { AnyChannel, ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'

@@ -32,10 +32,12 @@ export function checkedOptions<Options extends object>(call: string, options: Op
   for (const name of Object.keys(options)) if (!Object.hasOwn(kinds, name)) warnOnce(unknownOption(call, name, Object.keys(kinds)))
   const checked: Partial<Options> = {}
   for (const name in kinds) {
-    const value = options[name]
-    if (value === undefined || value === null) continue
+    const given: unknown = options[name]
+    if (given === undefined || given === null) continue
+    // Environment variables are strings.
+    const value = kinds[name] === aNumber && typeof given === 'string' && /^\d+$/.test(given) ? Number(given) : given
     demand(`the option ${name} of ${call}`, value, kinds[name])
-    checked[name] = value
+    checked[name] = value as Options[typeof name]
   }
   return checked as Options
 }

@@ -134,7 +134,7 @@ export function defineChannel(definition: ChannelDefinition<unknown>): Channel<u
   }
   if (name === 'device_state' || name === 'mwi') throw invalid(`${name} is a built-in channel: use another name`)
   demand(`the option value of the channel ${name}`, value, definitionKinds.value)
-  if (checked.lasting === true && typeof reducer === 'object' && reducer.compare === undefined) {
+  if (checked.lasting === true && typeof reducer === 'object' && !('compare' in reducer)) {
     warnOnce(
       `the channel ${name} is lasting, so its reducer ${reducer.name} gets only the newest value of a key and combines nothing: ` +
         'leave out lasting or the reducer',
