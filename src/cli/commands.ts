@@ -3,10 +3,10 @@ import type { BridgeStatus } from '../asterisk/bridge.ts'
 import type { ControlClient } from '../control/client.ts'
 import type { ChangeEvent, EntryEvent, History } from '../control/schemas.ts'
 import { parseDeviceState } from '../model/device-state.ts'
-import { invalid } from '../model/error.ts'
 import { messagesMax, parseMailbox } from '../model/mailbox.ts'
 import { deleteFamily, importFile } from './database.ts'
 import { csvOf } from './database-files.ts'
+import { durationMs, lifetimeMs } from './duration.ts'
 import { wholeNumber } from './settings.ts'
 import { asteriskStatus } from './setup/status.ts'
 import { dateText, durationText, expiryColumn, paint, table, timeText, valueText, type Output, type Terminal } from './terminal.ts'
@@ -51,8 +51,8 @@ function query<Answer>({ ask, show, isWell = () => true, ...command }: Query<Ans
   }
 }
 
-const forOption = { '--for <duration>': 'withdraw it after this time, such as 30s or 8h, unless it is set again' }
-const ttlOf = ({ for: duration }: Call['options']): number | undefined => (duration === undefined ? undefined : durationMs(duration))
+const forOption = { '--for <duration>': 'withdraw it after this time, such as 30s or 1h30m, unless it is set again' }
+const ttlOf = ({ for: duration }: Call['options']): number | undefined => (duration === undefined ? undefined : lifetimeMs(duration))
 
 /** All commands that ask the running node. */
 export const queries: readonly Command[] = [
@@ -426,13 +426,6 @@ function eventText(event: ChangeEvent | EntryEvent, output: Output): string {
   const text = (value: unknown): string => paint(output, valueText(value))
   if (event.type === 'entry') return `${time}  ${event.entityName} reports ${text(event.value)}`
   return `${time}  ${event.key}: ${text(event.before)} -> ${text(event.after)} by ${event.byName}`
-}
-
-/** Reads `90s`, `30m`, `1h` or `2d`. */
-function durationMs(duration: string): number {
-  const [, number, unit] = /^(\d{1,5})(s|m|h|d)$/.exec(duration) ?? []
-  if (number === undefined) throw invalid(`"${duration}" is not a duration such as 30m or 1h`)
-  return Number(number) * { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }[unit as 's' | 'm' | 'h' | 'd']
 }
 
 function quantile(times: readonly number[], part: number): string {

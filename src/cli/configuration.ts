@@ -72,15 +72,19 @@ export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configu
   return { settings, views, faults, warnings }
 }
 
-/** An error that lists the faults, up to a number that a terminal can show. */
+/** So many findings fit on a terminal. */
+const findingsMax = 20
+
+/** A line for each of the first findings, and one that counts the others. */
+export function findingLines(findings: readonly Finding[], noun: 'fault' | 'warning', paint = (text: string): string => text): string[] {
+  const lines = findings.slice(0, findingsMax).map(({ source, sentence }) => `${source}: ${paint(sentence)}`)
+  const more = findings.length - lines.length
+  return more === 0 ? lines : [...lines, `and ${more} more ${noun}${more === 1 ? '' : 's'}`]
+}
+
+/** An error that lists the faults. */
 export const faultsError = ({ faults }: Pick<Configuration, 'faults'>): LampfieldError =>
-  new LampfieldError(
-    'file-invalid',
-    faults
-      .slice(0, 20)
-      .map(({ source, sentence }) => `${source}: ${sentence}`)
-      .join('\n'),
-  )
+  new LampfieldError('file-invalid', findingLines(faults, 'fault').join('\n'))
 
 function givenFor(
   { section, name, key, flag, variable, usual }: Row,
@@ -122,6 +126,8 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
     if (key === 'publish_event' || key === 'subscribe_event') entries.push({ ...entry, section: 'general' })
     else if (section === 'hints' && key === 'exten') readDialplan(entry, entries, faults)
     else if (known.includes(key)) entries.push(entry)
+    else if (section === 'general' && key === 'peers' && !isListOfPeerIds(value))
+      warnings.push({ source, sentence: `peers is not a setting, so this line has no effect: write peer = ${value}` })
     else if (removed[`${section}.${key}`] !== undefined) warnings.push({ source, sentence: removed[`${section}.${key}`]! })
     else if (key !== 'type' || value.toLowerCase() !== 'event_channel') {
       const [wrong, right] = known.length > 0 ? [key, known] : [`[${section}]`, Object.keys(table).map((name) => `[${name}]`)]
@@ -135,6 +141,9 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
   // Asterisk's modules shared two more events, which nodes do not need.
   return entries.filter(({ value }) => !/^(ping|cluster_discovery)$/i.test(value))
 }
+
+/** What `peers` took in version 0.1. */
+const isListOfPeerIds = (value: string): boolean => value.split(/[\s,]+/).every((word) => /^(none|\w{46,})?$/i.test(unquoted(word)))
 
 /** A line that was copied from a dialplan, such as `exten => 1234,hint,PJSIP/alice`. */
 function readDialplan(entry: ConfEntry, entries: ConfEntry[], faults: Finding[]): void {

@@ -1,9 +1,11 @@
 /** Runs a program when the cluster state of a device changes. */
-import { execFile } from 'node:child_process'
+import { execFile, type ExecFileException } from 'node:child_process'
+import { promisify } from 'node:util'
 import type { Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
 import type { ChangeEvent } from '../cluster/views.ts'
 import { matcher } from '../model/name.ts'
+import { hookFault } from './hook-file.ts'
 import type { Settings } from './settings.ts'
 
 /** Devices whose changes can wait for a free place. Changes of further devices are dropped. */
@@ -33,7 +35,9 @@ export class Hooks {
   use(settings: Settings['hooks'] | undefined): void {
     this.#settings = settings
     this.#matches = matcher(...(settings?.pattern ?? []))
-    if (settings?.onChange === undefined) this.#waiting.clear()
+    if (settings?.onChange === undefined) return this.#waiting.clear()
+    const fault = hookFault(settings.onChange)
+    if (fault !== undefined) this.#log.warn(`the hook ${settings.onChange} cannot run: ${fault}`)
   }
 
   /** Counters for the metrics. */
@@ -60,21 +64,27 @@ export class Hooks {
       this.#waiting.delete(id)
       this.#running.add(id)
       this.#counts.hook_runs += 1
-      const args = [change.channel, change.key, argument(change.before), argument(change.after)]
-      const env = {
-        ...Object.fromEntries(Object.entries(process.env).filter(([name]) => inherited.test(name))),
-        LAMPFIELD_DATA_DIR: this.#dataDirectory,
-      }
-      execFile(onChange, args, { env, timeout: timeLimitS * 1000, killSignal: 'SIGKILL' }, (error, _output, complaint) => {
-        this.#running.delete(id)
-        if (error !== null) {
-          this.#counts.hook_failures += 1
-          const reason = error.killed === true ? `it took longer than ${timeLimitS} s` : complaint.trim().slice(0, 500) || error.message
-          this.#log.error(`the hook ${onChange} failed for ${id}: ${reason}`)
-        }
-        this.#next()
-      })
+      void this.#run(onChange, id, change, timeLimitS)
     }
+  }
+
+  async #run(program: string, id: string, change: ChangeEvent, timeLimitS: number): Promise<void> {
+    const args = [change.channel, change.key, argument(change.before), argument(change.after)]
+    const env = {
+      ...Object.fromEntries(Object.entries(process.env).filter(([name]) => inherited.test(name))),
+      LAMPFIELD_DATA_DIR: this.#dataDirectory,
+    }
+    try {
+      // Some failures are thrown at once, such as that of a file that is being written.
+      await promisify(execFile)(program, args, { env, timeout: timeLimitS * 1000, killSignal: 'SIGKILL' })
+    } catch (error) {
+      const { killed, stderr = '', message } = error as ExecFileException
+      const seen = killed === true ? `it took longer than ${timeLimitS} s` : stderr.trim().slice(0, 500) || message
+      this.#counts.hook_failures += 1
+      this.#log.error(`the hook ${program} failed for ${id}: ${hookFault(program) ?? seen}`)
+    }
+    this.#running.delete(id)
+    this.#next()
   }
 }
 

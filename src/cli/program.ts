@@ -12,8 +12,18 @@ import { newClusterKey } from './cluster-key.ts'
 import { queries, type Call, type Command } from './commands.ts'
 import { complete, completionScripts, isHarmless } from './completion.ts'
 import type { Finding } from './conf-file.ts'
-import { configurationFile, faultsError, readConfiguration, rows, sampleConf, systemConfFile, type SettingView } from './configuration.ts'
+import {
+  configurationFile,
+  faultsError,
+  findingLines,
+  readConfiguration,
+  rows,
+  sampleConf,
+  systemConfFile,
+  type SettingView,
+} from './configuration.ts'
 import { Console } from './console.ts'
+import { hookFault } from './hook-file.ts'
 import { invite, join } from './join/join.ts'
 import { manualPage } from './manual.ts'
 import { bridgeSettings, type Settings } from './settings.ts'
@@ -72,21 +82,22 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'config check [file]',
-    help: 'Names everything that is wrong with a configuration file, and exits with 1 then. It also reads an old ais.conf or res_corosync.conf.',
+    help: 'Names what is wrong with a configuration file, and exits with 1 then. It prints 20 faults and counts the others; --json has all. It also reads an old ais.conf or res_corosync.conf.',
     options: { '--json': 'print JSON' },
     examples: ['config check', 'config check /etc/asterisk/res_corosync.conf'],
     async run({ args: [file], options: { json }, terminal: { env, stdout } }) {
       const { settings, faults: wrong, warnings, views } = readConfiguration({ config: file }, env)
-      const faults = [...wrong, ...tokenFaults(settings, views)]
+      const faults = [...wrong, ...tokenFaults(settings, views), ...hookFaults(settings, views)]
       const checked = configurationFile({ config: file }, env)
       const correct = existsSync(checked) ? `${checked} is correct\n` : `there is no ${checked}: a node uses the defaults\n`
       const findings = [
         ...faults.map((fault) => ({ severity: 'fault', ...fault })),
         ...warnings.map((warning) => ({ severity: 'warning', ...warning })),
       ]
-      const lines = findings.map(
-        ({ severity, source, sentence }) => `${source}: ${paint(stdout, sentence, severity === 'fault' ? 'red' : 'yellow')}\n`,
-      )
+      const lines = [
+        ...findingLines(faults, 'fault', (sentence) => paint(stdout, sentence, 'red')),
+        ...findingLines(warnings, 'warning', (sentence) => paint(stdout, sentence, 'yellow')),
+      ].map((line) => `${line}\n`)
       stdout.write(json === undefined ? lines.join('') || correct : `${JSON.stringify(findings, undefined, 2)}\n`)
       return faults.length === 0
     },
@@ -200,6 +211,21 @@ function tokenFaults({ general }: Settings, views: readonly SettingView[]): Find
   }
 }
 
+/** A node also runs with a hook that cannot be started. */
+function hookFaults({ hooks: { onChange } }: Settings, views: readonly SettingView[]): Finding[] {
+  const fault = onChange === undefined ? undefined : hookFault(onChange)
+  if (fault === undefined) return []
+  return [{ source: views.find(({ name }) => name === 'hooks.on_change')!.source, sentence: `${onChange} cannot run: ${fault}` }]
+}
+
+/** Verbs of other daemons, and what does their work here. By their spelling, the parser would suggest `start`. */
+const otherVerbs = {
+  status:
+    '"lampfield check" says whether all is well, "lampfield members" lists the servers, and "lampfield asterisk status" shows the bridge',
+  stop: 'run "systemctl stop lampfield", or send SIGTERM to the node',
+  restart: 'run "systemctl restart lampfield"',
+}
+
 /** Runs a command line. Resolves with the exit code: 0, 1 if something is not well, or 2 for a usage error. */
 export async function run(args: readonly string[], terminal: Terminal): Promise<number> {
   let isWell = true
@@ -258,6 +284,10 @@ function createParser({ stdout, stderr }: Terminal, execute: (command: Command, 
     if (examples.length > 0) parsed.addHelpText('after', `\nExamples:\n${examples.map((example) => `  lampfield ${example}`).join('\n')}`)
     parsed.action(() => execute(command, parsed))
     if (parent !== program) parent.description(parent.commands.map((one) => one.name()).join(', '))
+  }
+  for (const [verb, remedy] of Object.entries(otherVerbs)) {
+    const refuse = (): never => program.error(`error: unknown command '${verb}': ${remedy}`)
+    program.command(verb, { hidden: true }).helpOption(false).allowUnknownOption().allowExcessArguments().action(refuse)
   }
   return program
 }

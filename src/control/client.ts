@@ -5,8 +5,10 @@ import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import type { LogLevel } from '../cluster/environment.ts'
 import type { DeviceState as State } from '../model/device-state.ts'
-import { LampfieldError, type ErrorCode } from '../model/error.ts'
+import { textMaxLength } from '../model/database.ts'
+import { invalid, LampfieldError, type ErrorCode } from '../model/error.ts'
 import type { MailboxCounts } from '../model/mailbox.ts'
+import { nameMaxBytes } from '../model/name.ts'
 import { refusal, requestRemote, unreachable, type RemoteNode } from './remote.ts'
 import type {
   Channel,
@@ -48,6 +50,8 @@ const checkMaxMs = 65_000
 const changeMaxMs = 5000
 /** An import or the deletion of a family takes seconds, and can wait for another one. */
 const bulkMaxMs = 600_000
+
+const lengthLimits = `a name has at most ${nameMaxBytes} bytes, and a value at most ${textMaxLength} characters`
 
 /** Between two attempts to connect with a node that has stopped. */
 const retryMs = 1000
@@ -249,11 +253,19 @@ export class ControlClient {
           (statusCode === 403 && headers['content-type']?.startsWith('application/problem') === true)
         if (isAnswer) return resolve(response)
         response.destroy()
-        reject(remote === undefined || headers['lampfield-api'] !== undefined ? otherVersion(headers) : refusal(remote, statusCode))
+        reject(this.#misfit(response))
       })
       if (body !== undefined) outgoing.setHeader('content-type', 'application/json')
       outgoing.end(body && JSON.stringify(body))
     })
+  }
+
+  /** An answer that does not come from the routes of this version. */
+  #misfit({ statusCode, statusMessage, headers }: IncomingMessage): LampfieldError {
+    if (headers['lampfield-api'] !== undefined) return otherVersion(headers)
+    if (statusCode === 414 || statusCode === 431) return invalid(`the request is too long for the node: ${lengthLimits}`)
+    if (this.remote !== undefined) return refusal(this.remote, statusCode)
+    return new LampfieldError('peer-unreachable', `the node in ${this.dataDirectory} answers with HTTP ${statusCode} (${statusMessage})`)
   }
 
   #unreachable(cause: NodeJS.ErrnoException): LampfieldError {

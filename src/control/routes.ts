@@ -100,9 +100,7 @@ export function nodeRoutes(app: App, { node, streams, program, startedAt, stats 
   )
   app.get('/asterisk', about('getAsterisk', 'The SIP bridge to the local Asterisk', schemas.Asterisk), () => {
     if (asterisk !== undefined) return { ...asterisk() }
-    throw notFound(
-      'this node has no bridge to an Asterisk: set mode = bridge in the [asterisk] section of lampfield.conf and restart the node',
-    )
+    throw notFound('this node has no bridge to an Asterisk: run "lampfield asterisk setup" on its server')
   })
   app.get('/hints', about('listHints', 'Extensions, and what phones show for them', listOf(schemas.Hint)), () =>
     [...hints()].map(([extension, { devices }]) => {

@@ -2,7 +2,7 @@
 import { nameFault } from './name.ts'
 
 /** With any characters, a text stays below the limit of a value as JSON. */
-const textMaxLength = 1000
+export const textMaxLength = 1000
 
 /** The family in which FreePBX keeps the targets of forwardings. */
 export const forwardings = 'CF/'

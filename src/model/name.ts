@@ -1,5 +1,5 @@
 /** Longer than any name that Asterisk makes itself (79 bytes). Names that arrive over SIP can be longer. */
-const nameMaxBytes = 512
+export const nameMaxBytes = 512
 
 /** States what is wrong with the name of a device, mailbox or other key, or returns undefined. */
 export function nameFault(name: unknown, maxBytes: number = nameMaxBytes): string | undefined {

@@ -90,7 +90,7 @@ test('a server without an address says that others cannot reach it', async (t) =
     .poll(() => server.run(reasonsOf))
     .toMatchObject({
       agreed: true,
-      alarms: [expect.stringMatching(/^Other servers cannot reach this one: no network card has an IP address/)],
+      alarms: [expect.stringMatching(/^Other servers cannot reach this one: it has only a loopback address.* has an IP address/)],
     })
 })
 

@@ -62,6 +62,11 @@ export function execute(program: string, args: readonly string[], maxMs: number)
 export async function asterisk(command: string, maxMs: number = answerMaxMs): Promise<string> {
   const { code, isLate, output } = await execute('asterisk', ['-rx', command], maxMs)
   if (code === 0) return output
+  if (output === 'spawn asterisk ENOENT')
+    throw new LampfieldError(
+      'peer-unreachable',
+      'the program asterisk is not in PATH: install Asterisk first, and run this command as root',
+    )
   throw new LampfieldError(
     'peer-unreachable',
     isLate

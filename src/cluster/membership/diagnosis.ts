@@ -85,8 +85,10 @@ export class Diagnosis {
 }
 
 const unheard = 'No other server was heard on this network. If there is one elsewhere, name its address: peer = pbx2.example.com'
+/** The system lists a card without a link no more than one without an address. */
 const offline =
-  'Other servers cannot reach this one: no network card has an IP address that it can use. Give it one; a link-local one (fe80:…) is not enough.'
+  'Other servers cannot reach this one: it has only a loopback address. Check the cable, the setting listen, and that a network card is up and ' +
+  'has an IP address; a link-local one (fe80:…) is not enough.'
 
 /** Discovery reports the addresses of a server in changing order. The sentence must stay the same, or it would be logged again and again. */
 function blocked(addresses: readonly string[], own: readonly string[]): string {

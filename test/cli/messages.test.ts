@@ -1,0 +1,111 @@
+/** A mistake at the command line or in a file gets a message with its true cause. */
+import { mkdirSync, mkdtempSync, openSync, closeSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, expect, test, vi } from 'vitest'
+import { ServedNode } from '../control/served-node.ts'
+import { makeDirectory } from '../machine.ts'
+import { cli, startNode, type CliResult } from './cli.ts'
+
+const directory = makeDirectory()
+const conf = join(directory, 'lampfield.conf')
+const served = await ServedNode.start('messages')
+afterAll(() => served[Symbol.asyncDispose]())
+
+const ask = (...args: string[]): Promise<CliResult> => cli([...args, '--data-dir', served.directory])
+
+function check(text: string, ...flags: string[]): Promise<CliResult> {
+  writeFileSync(conf, text)
+  return cli(['config', 'check', conf, ...flags])
+}
+
+function hookWith(text: string): string {
+  const file = join(mkdtempSync(join(directory, 'hook-')), 'hook')
+  writeFileSync(file, text, { mode: 0o755 })
+  return file
+}
+
+test('peers with an address is corrected to peer, and with the peer IDs of 0.1 it is obsolete', async () => {
+  const warning = `${conf}:2: peers is not a setting, so this line has no effect: write peer = 10.0.0.2\n`
+  expect(await check('[general]\npeers = 10.0.0.2')).toMatchObject({ code: 0, out: warning })
+  expect((await check(`[general]\npeers = 12D3KooW${'a'.repeat(44)}, 12D3KooW${'b'.repeat(44)}`)).out).toContain('remove the line')
+})
+
+test('config check prints 20 faults and counts the others', async () => {
+  const text = `[general]\n${'colour = red\n'.repeat(500)}`
+  const { code, out } = await check(text)
+  expect([code, out.trimEnd().split('\n').slice(19)]).toEqual([1, [expect.stringContaining(':21: colour'), 'and 480 more faults']])
+  expect((await cli(['start', '--config', conf])).err).toMatch(/and 480 more faults\n$/)
+  expect(JSON.parse((await check(text, '--json')).out)).toHaveLength(500)
+})
+
+test.for([
+  ['#!/bin/sh\r\ntrue\r\n', /cannot run: it has Windows line ends/],
+  ['#!/usr/bin/env sh\r\ntrue\r\n', /cannot run: it has Windows line ends/],
+  ['\ufeff#!/bin/sh\ntrue\n', /cannot run: it begins with a byte-order mark/],
+  ['#!/usr/bin/no-python\n', /cannot run: its interpreter \/usr\/bin\/no-python does not exist/],
+  ['#! /bin/sh -e\ntrue\n', /is correct/],
+] as const)('config check reads the first line of the hook %j', async ([text, message]) => {
+  const { code, out } = await check(`[hooks]\non_change = ${hookWith(text)}`)
+  expect(out).toMatch(message)
+  expect(code).toBe(Number(message.source.includes('cannot')))
+})
+
+test('a node runs with a hook that cannot be started, and logs why', async (t) => {
+  const [hook, data] = [hookWith('#!/bin/sh\r\ntrue\r\n'), join(directory, 'data')]
+  mkdirSync(data)
+  writeFileSync(conf, `[hooks]\non_change = ${hook}`)
+  const node = await startNode(data, ['--config', conf])
+  t.onTestFinished(() => void node.process.kill('SIGKILL'))
+  await cli(['set', 'Custom:a', 'INUSE', '--data-dir', data])
+  await expect.poll(node.log).toMatch(/failed for device_state Custom:a: /)
+  expect(node.log()).toMatch(/cannot run: it has Windows line ends[^]*Custom:a: it has Windows line ends/)
+  // Linux does not run a file that is open for writing.
+  writeFileSync(hook, '#!/bin/sh\ntrue\n')
+  const descriptor = openSync(hook, 'a')
+  await cli(['set', 'Custom:b', 'INUSE', '--data-dir', data])
+  await expect.poll(node.log).toMatch(/Custom:b: .*ETXTBSY/)
+  closeSync(descriptor)
+  expect(await node.stop()).toBe(0)
+})
+
+test.for([17_000, 1_000_000])('a value of %d characters is too long', async (length) => {
+  const { code, err } = await ask('db', 'put', 'desk', '104', 'x'.repeat(length))
+  expect([code, err]).toEqual([2, expect.stringMatching(/a value (has )?at most 1000 characters/)])
+})
+
+test('blanks that were pasted with the name of a device make no second device', async () => {
+  for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b']) await ask('set', name, 'INUSE')
+  expect(await served.client.deviceStates('*z*')).toEqual([{ name: 'Custom:z', state: 'INUSE' }])
+  // An earlier release kept them.
+  await served.node.set('device_state', 'Custom:y ', 'BUSY')
+  expect((await ask('get', 'Custom:y ')).out).toBe('BUSY\n')
+  await ask('unset', 'Custom:y ')
+  expect(await served.client.deviceStates('*y*')).toEqual([])
+})
+
+test('--for takes several units, and says its limit in them', async () => {
+  const set = vi.spyOn(served.node, 'set')
+  for (const duration of ['1h30m', '1H 30M', '90m']) {
+    expect(await ask('set', 'Custom:backup', 'INUSE', '--for', duration)).toMatchObject({ code: 0 })
+    expect(set).toHaveBeenLastCalledWith('device_state', 'Custom:backup', 'INUSE', { ttlMs: 5_400_000 })
+  }
+  const { code, err } = await ask('set', 'Custom:backup', 'INUSE', '--for', '30d')
+  expect([code, err]).toEqual([2, expect.stringContaining('--for takes 1s to 24d, not 30d')])
+})
+
+test.for([
+  ['status', 'lampfield check'],
+  ['stop', 'systemctl stop'],
+  ['restart', 'systemctl restart'],
+])('"lampfield %s" leads to "%s", and not to a second node', async ([verb, remedy]) => {
+  const { code, err } = await cli([verb!])
+  expect([code, err.includes(remedy!), err.includes('Did you mean')]).toEqual([2, true, false])
+})
+
+test('asterisk setup says that there is no Asterisk, and asterisk status leads to the setup', async (t) => {
+  vi.stubEnv('PATH', directory)
+  t.onTestFinished(() => void vi.unstubAllEnvs())
+  writeFileSync(conf, '')
+  expect((await cli(['asterisk', 'setup', '--dry-run', '--config', conf])).err).toMatch(/asterisk is not in PATH: install Asterisk/)
+  expect((await ask('asterisk', 'status')).err).toMatch(/no bridge to an Asterisk: run "lampfield asterisk setup"/)
+})
