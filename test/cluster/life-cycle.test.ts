@@ -28,7 +28,7 @@ test.for([
   expect([await set, other.node.get('device_state', 'Custom:late')]).toEqual([outcome, value])
 })
 
-test('a node that has left unsets nothing, and a watch that begins then ends', async () => {
+test('a node that has left unsets no lasting value, and a watch that begins then ends', async () => {
   const [cluster, { node }] = await startPair()
   await node.set('device_state', 'Custom:night', 'INUSE')
   const stopped = node.stop()
