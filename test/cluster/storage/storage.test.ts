@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createNode, type Node } from 'lampfield'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { openLevelStorage } from '../../../src/cluster/storage/storage.ts'
 import { has } from '../../machine.ts'
 
 let directory: string
@@ -129,4 +130,14 @@ test('a changed bit in the log of the store is an alarm, until the next start', 
   ])
   await second.stop()
   expect((await start()).members()[0]!.alarms).toEqual([])
+})
+
+test('a value that waits behind another write when the store is closed reaches the disk', async () => {
+  const storage = await openLevelStorage(join(directory, 'store'))
+  const first = storage.write('first', 1)
+  await Promise.resolve()
+  await Promise.all([first, storage.write('second', 2), storage.close()])
+  const again = await openLevelStorage(join(directory, 'store'))
+  expect(Object.fromEntries(await again.read())).toEqual({ first: 1, second: 2 })
+  await again.close()
 })
