@@ -143,13 +143,14 @@ describe('nothing outlives the stop', () => {
   })
 
   test('of a node with a silent peer, calls that wait for it, and handshakes that stand still', async (t) => {
-    const [server, frozen] = (await startAll(t, [{ heartbeatMs: 20_000 }, { heartbeatMs: 20_000 }])) as [Server, Server]
+    const [server, frozen] = (await startAll(t, [{ heartbeatMs: 3000 }, { heartbeatMs: 3000 }])) as [Server, Server]
     frozen.signal('SIGSTOP')
     await server.run(async ({ node }) => {
       const net = process.getBuiltinModule('net')
       const mute = net.createServer((socket) => socket.on('error', () => {}).unref()).unref()
       await new Promise<void>((resolve) => mute.listen(0, '127.0.0.1', resolve))
       node.usePeers([`127.0.0.1:${(mute.address() as { port: number }).port}`])
+      await new Promise((resolve) => mute.once('connection', resolve))
       const port = Number(node.addresses()[0]!.split('/')[4])
       net
         .connect(port, '127.0.0.1')
@@ -157,7 +158,7 @@ describe('nothing outlives the stop', () => {
         .unref()
       await node.set('device_state', 'Custom:brief', 'INUSE', { ttlMs: 60_000 })
       for (const call of [node.check(), node.settled(), node.roundTrips(), node.until(() => false)]) call.catch(() => {})
-      await new Promise((resolve) => mute.once('connection', resolve))
+      await new Promise((resolve) => setTimeout(resolve, 100))
     })
     expect(await server.run(leftovers)).toEqual([])
   })
