@@ -68,6 +68,13 @@ test('a stop lets a short prepare end', async () => {
   expect(await cluster.letRun(Promise.all(calls.map(outcomeOf)))).toEqual(['resolved', 'resolved'])
 })
 
+test('a node whose network fails to close has stopped all the same', async () => {
+  const [, { node, network }] = await startPair()
+  network.stop = () => Promise.reject(new Error('EIO'))
+  await expect(node.stop()).rejects.toThrow('EIO')
+  expect(node.status).toBe('stopped')
+})
+
 test('a log that cannot be written does not stop a node', async () => {
   const full = (): never => {
     throw new Error('ENOSPC')

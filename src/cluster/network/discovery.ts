@@ -194,7 +194,8 @@ export class Discovery {
     })
     const [first] = found
     const cluster = texts.find((text) => text.startsWith('cluster='))?.slice(8)
-    // An announcement comes over IPv4 and over IPv6, with the same addresses. An answer of `@libp2p/mdns`, in earlier releases, has no cluster, and begins with loopback.
+    // An announcement comes over IPv4 and over IPv6, with the same addresses. An earlier release also answers without its cluster, and
+    // begins with loopback then.
     if (tag !== serviceTag) return onStranger(cluster === undefined || first === undefined ? host : hostOf(first.address), cluster)
     // Earlier releases ask when they start.
     if (packet.type === 'query') return this.#answer()
