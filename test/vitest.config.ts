@@ -5,7 +5,10 @@ const source = join(import.meta.dirname, '..', 'src')
 /** Tests in virtual time. */
 const virtual = ['test/cluster/**/*.test.ts', 'test/examples/**/*.test.ts']
 /** Tests in virtual time with many servers, many keys or random histories. */
-const long = ['test/long/**/*.test.ts', 'test/cluster/**/{simulate,silent-servers,sites,lasting}.test.ts']
+const long = [
+  'test/long/**/*.test.ts',
+  'test/cluster/**/{simulate,silent-servers,sites,lasting,lasting-cost,convergence,rolling-update}.test.ts',
+]
 /** Tests that start other processes, or need the rights of root. */
 const live = ['test/live/**/*.test.ts']
 /** Tests that unpack a Debian system with a real Asterisk once, and start servers from it. */

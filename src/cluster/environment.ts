@@ -107,6 +107,18 @@ export function runInSteps(clock: Clock, work: Work): void {
   if (step.done !== true) clock.after(0, () => runInSteps(clock, work))
 }
 
+/** The same. Resolves when the work is done. */
+export const inSteps = (clock: Clock, work: Work): Promise<void> =>
+  new Promise((resolve) =>
+    runInSteps(
+      clock,
+      (function* (): Work {
+        yield* work
+        resolve()
+      })(),
+    ),
+  )
+
 export const logLevels = ['error', 'warn', 'info', 'debug'] as const
 export type LogLevel = (typeof logLevels)[number]
 

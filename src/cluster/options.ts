@@ -90,6 +90,8 @@ export interface NodeOptions {
   readonly storage?: () => Promise<Storage>
   /** Replaces the keys, for tests. */
   readonly identity?: () => Identity
+  /** @internal How many deletions of a channel are remembered, for tests. */
+  readonly deletionsMax?: number
 }
 
 /** A channel of a running node. */
@@ -140,6 +142,7 @@ const kinds: Kinds<NodeOptions> = {
   network: aFunction,
   storage: aFunction,
   identity: aFunction,
+  deletionsMax: aNumber,
 }
 
 const channelKinds: Kinds<ChannelOption> = { channel: aChannel, publish: aBoolean, subscribe: aBoolean }

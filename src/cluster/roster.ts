@@ -43,7 +43,10 @@ export class Roster {
     const left = new Set(members.flatMap(({ peer, status }) => (status === 'left' ? peer : [])))
     // Different sites can use the same private address, so only an entry without a name yields to the server that has its address.
     const isKept = (server: KnownServer): boolean =>
-      !ids.has(idOf(server)) && !ids.has(server.peer) && !forgotten.has(server.peer) && (server.name !== '' || !taken.has(server.addresses[0]!))
+      !ids.has(idOf(server)) &&
+      !ids.has(server.peer) &&
+      !forgotten.has(server.peer) &&
+      (server.name !== '' || !taken.has(server.addresses[0]!))
     const absent = this.#servers.filter(isKept).map((server) => (left.has(server.peer) ? { ...server, addresses: [] } : server))
     absent.sort((a, b) => Number(a.addresses.length === 0) - Number(b.addresses.length === 0))
     this.#servers = [...live, ...absent].slice(0, serversMax)

@@ -1,18 +1,16 @@
 /** Changes many shared values at once: checks all of them, and then writes them in steps. */
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../cluster/node.ts'
+import { fullPart } from '../cluster/replication/entry-limit.ts'
 import { databaseChannel, keyFaultOf } from '../model/channel.ts'
 import { databaseTextFault, forwardings } from '../model/database.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
+import { ttlMaxMs } from '../model/registers.ts'
 import type { DatabaseValue, Progress } from './schemas.ts'
 
 /** As many values as a cluster has entries by default. As JSON, a value takes up to five lines, and some 50 bytes more than in CSV. */
 export const importLimits = { values: 250_000, megabytes: 50, lines: 1_500_000, requestBytes: 64e6 } as const
 
-/** `Node.set` refuses a longer `ttlMs`. */
-const ttlMaxMs = 24 * 86_400_000
-/** From this part of `entries_max` on, `Node.set` can refuse new keys, also those of lamps. */
-const fullPart = 0.9
 /** The values of a step share one write to the disk. Lamps and heartbeats have their turn between two steps. */
 const valuesPerStep = 500
 

@@ -29,12 +29,15 @@ export interface Reducer<Value, Summary = Value> {
 }
 
 /** Whether an entry of a lasting key counts in place of another one. The value null, of a key that was unset, is the smallest. */
-export function isNewer<Value>({ compare }: Reducer<Value, any>, a: Entry<Value | null>, b: Entry<Value | null>): boolean {
+function isNewer<Value>({ compare }: Reducer<Value, any>, a: Entry<Value | null>, b: Entry<Value | null>): boolean {
   if (a.time !== b.time) return a.time > b.time
   const order = a.value === null || b.value === null ? Number(b.value === null) - Number(a.value === null) : compare?.(a.value, b.value)
   if (order !== undefined && order !== 0) return order > 0
   return a.entity === b.entity ? JSON.stringify(a.value) > JSON.stringify(b.value) : a.entity > b.entity
 }
+
+export const newestOf = <Some extends Entry<any>>(reducer: Reducer<any, any>, entries: readonly Some[]): Some =>
+  entries.reduce((a, b) => (isNewer(reducer, a, b) ? a : b))
 
 /** Asterisk's aggregation of device states. */
 export const deviceStateReducer: Reducer<DeviceState> = {

@@ -4,7 +4,7 @@
  */
 import { reducerOf, type AnyChannel } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
-import type { Entries, Entry } from './reducer.ts'
+import { latestReducer, newestOf, type Entries, type Entry } from './reducer.ts'
 import { messageOf, refusalOf } from './value.ts'
 
 /** A value of another node that does not count here, and why. */
@@ -45,6 +45,12 @@ export class Refusals {
     } catch (error) {
       return this.#reduceUsable(key, entries, messageOf(error))
     }
+  }
+
+  /** Of different values with the same time, the one that counts. If the reducer cannot tell, that of the highest entity ID. */
+  choose<Tied extends Entry>(key: string, tied: readonly Tied[]): Tied {
+    const { result } = attempt(() => newestOf(reducerOf(this.channel, key), tied))
+    return (result as Tied | undefined) ?? newestOf(latestReducer(), tied)
   }
 
   #reduceUsable(key: string, entries: readonly Entry[], error: string): unknown {

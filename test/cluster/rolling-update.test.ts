@@ -5,25 +5,30 @@ import { expect, test } from 'vitest'
 const options = { latestDevices: ['Custom:night'] }
 const statuses = ({ node }: VirtualServer): string[] => [...new Set(node.members().map(({ status }) => status))].sort()
 
-test.each([1, 3])('30 rolling updates of %i servers on a lossy network lose nothing, and leave no server dead', async (count) => {
-  const cluster = new VirtualCluster({ seed: count })
-  const servers = await cluster.add(count, options)
-  await cluster.settle()
-  await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
-  for (let step = 1; step <= 30 * count; step += 1) {
-    const [old, [fresh]] = [servers.shift()!, await cluster.add(1, options)]
-    servers.push(fresh!)
-    expect(await cluster.until(() => fresh!.node.hasJoined(), 30_000, 5)).toBeDefined()
-    expect(fresh!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
-    cluster.hub.loss = 0.3
-    await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
-    await old.stop({ handOverMs: 5000 })
-    cluster.hub.loss = 0
-    for (const { node } of servers) expect(node.get('mwi', '100@default')?.newMessages, `step ${step}`).toBe(step)
-  }
-  await cluster.pass(10_000)
-  for (const { node } of servers) expect((await cluster.letRun(node.check())).agreed).toBe(true)
-})
+const runs = [[1, 1], ...Array.from({ length: 50 }, (_, index) => [3, index + 1])] as [count: number, seed: number][]
+
+test.each(runs)(
+  '30 rolling updates of %i servers on a lossy network lose nothing, and leave no server dead (seed %i)',
+  async (count, seed) => {
+    const cluster = new VirtualCluster({ seed })
+    const servers = await cluster.add(count, options)
+    await cluster.settle()
+    await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
+    for (let step = 1; step <= 30 * count; step += 1) {
+      const [old, [fresh]] = [servers.shift()!, await cluster.add(1, options)]
+      servers.push(fresh!)
+      expect(await cluster.until(() => fresh!.node.hasJoined(), 30_000, 5)).toBeDefined()
+      expect(fresh!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
+      cluster.hub.loss = 0.3
+      await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
+      await old.stop({ handOverMs: 5000 })
+      cluster.hub.loss = 0
+      for (const { node } of servers) expect(node.get('mwi', '100@default')?.newMessages, `step ${step}`).toBe(step)
+    }
+    await cluster.pass(10_000)
+    for (const { node } of servers) expect((await cluster.letRun(node.check())).agreed).toBe(true)
+  },
+)
 
 test('a server that missed the goodbye of another one learns from the rest that it has left', async () => {
   const cluster = new VirtualCluster({ seed: 1 })

@@ -1,6 +1,8 @@
 import { test } from 'vitest'
+import { simulateLasting } from './lasting-values.ts'
 import { simulate } from './simulate.ts'
 import { simulateSites } from './sites.ts'
+import { simulateTopology } from './topologies.ts'
 
 const first = (count: number, size: number): [seed: number, size: number][] =>
   Array.from({ length: count }, (_, index) => [index + 1, size])
@@ -27,5 +29,19 @@ const afterAnOutage = 654
 test.each([1, 2, 3, 4, 5, 6, afterAnOutage])('invariants 1, 5, 9 and 10 hold in the random history %i of several sites', async (seed) => {
   await simulateSites(seed).catch((cause: Error) => {
     throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --sites --verbose`, { cause })
+  })
+})
+
+const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
+
+test.each(seeds(30))('invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i', async (seed) => {
+  await simulateTopology(seed).catch((cause: Error) => {
+    throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`, { cause })
+  })
+})
+
+test.each(seeds(40))('invariants 1, 12 and 13 hold in the random history %i of lasting values', async (seed) => {
+  await simulateLasting(seed).catch((cause: Error) => {
+    throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --lasting --verbose`, { cause })
   })
 })

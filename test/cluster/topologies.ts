@@ -145,7 +145,7 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   await cluster.pass(pick([0, 5000, 15_000]))
 
   const open: { readonly at: number; readonly name: string; readonly host?: Host; readonly end: End }[] = []
-  for (let left = pick([1, 3, 6, 10]); left > 0 || open.length > 0; ) {
+  for (let left = pick([1, 3, 6, 10]); left > 0 || open.length > 0;) {
     const endsFirst = open.toSorted((a, b) => a.at - b.at)[0]
     const nextAt = left > 0 ? clock.now() + 6000 * random() ** 2 : Infinity
     await cluster.pass(Math.max(0, Math.min(nextAt, endsFirst?.at ?? Infinity) - clock.now()))
@@ -254,7 +254,9 @@ function drawHosts(cluster: VirtualCluster, log: (...what: readonly unknown[]) =
   const { hub, random } = cluster
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)]!
   const count = 2 + Math.floor(39 * random() ** 4)
-  const starts = [0, ...new Set(Array.from({ length: pick([0, 1, 1, 2, 3]) }, () => 1 + Math.floor(random() * (count - 1))))].sort((a, b) => a - b)
+  const starts = [0, ...new Set(Array.from({ length: pick([0, 1, 1, 2, 3]) }, () => 1 + Math.floor(random() * (count - 1))))].sort(
+    (a, b) => a - b,
+  )
   const hosts: Host[] = []
   for (const [site, first] of starts.entries()) {
     const names = Array.from({ length: (starts[site + 1] ?? count) - first }, (_, index) => `server${first + index + 1}`)
@@ -265,7 +267,7 @@ function drawHosts(cluster: VirtualCluster, log: (...what: readonly unknown[]) =
       const local = hosts.filter((host) => host.site === site)
       const parent = local.length === 0 ? uplink : pick(local.filter(({ depth }) => depth < depthMax))
       const partner = random() < 0.1 ? local.find((host) => host.partner === undefined) : undefined
-      const peers = uplink !== undefined && (local.length === 0 || hasManyPeers) ? [uplink.name] : []
+      const peers = uplink !== undefined && (local.length === 0 || hasManyPeers) ? [`${uplink.name}:4001`] : []
       const server = new VirtualServer(cluster, name, { entityId: partner?.server.options.entityId ?? entityIdOf(hosts.length + 1), peers })
       const depth = (parent?.depth ?? -1) + 1
       const host: Host = { server, name, site, line, parent, depth, isStandby: partner !== undefined, lamp: 'INUSE', state: 'down' }

@@ -17,8 +17,7 @@ class Firewalled {
 
   async start(name: string, peers: readonly Node[], options: NodeOptions = {}, isStandby = false): Promise<Node> {
     const all = { name, mdns: false, listen: ['127.0.0.1:0'], peers: peers.flatMap((peer) => peer.addresses()), ...options }
-    const isOpen = (address: string): boolean =>
-      this.nodes.some((to) => to.addresses().includes(address) && this.mayDial(name, to.name))
+    const isOpen = (address: string): boolean => this.nodes.some((to) => to.addresses().includes(address) && this.mayDial(name, to.name))
     class Network extends Libp2pNetwork {
       override dial(addresses: readonly string[], peer?: string, responseMs?: number): Promise<string | undefined> {
         return super.dial(addresses.filter(isOpen), peer, responseMs)

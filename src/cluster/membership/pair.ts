@@ -23,7 +23,12 @@ export const withoutPartner = (all: readonly Member[]): Member[] =>
   all.filter((member) => {
     const { peer, hasLeft = false } = member.description?.partner ?? {}
     const isAccounted = (other: Member): boolean => (isLive(other) ? other !== member : other.peer === peer && other.status === 'left')
-    return isLive(member) && peer !== undefined && !hasLeft && !all.some((other) => other.feed.entity === member.feed.entity && isAccounted(other))
+    return (
+      isLive(member) &&
+      peer !== undefined &&
+      !hasLeft &&
+      !all.some((other) => other.feed.entity === member.feed.entity && isAccounted(other))
+    )
   })
 
 /** How many servers these are. The nodes of a pair share one vote, whichever of them stands by, and the order of their names breaks a tie. */

@@ -5,7 +5,7 @@
 import type { Member } from '../membership/member.ts'
 
 /** From this part of the limit on, a server that has its share cannot add names. */
-const fullPart = 0.9
+export const fullPart = 0.9
 /** Servers below their share still add names then, and so do both sides of a cut. Either stays below this multiple of the limit. */
 const overdraft = 2
 

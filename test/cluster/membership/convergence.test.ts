@@ -47,9 +47,9 @@ test.for([7, 18])('invariants 1 and 14: two sites of %i converge over the one li
   line.isOut = true
   for (const a of here)
     for (const b of there) {
- if (a !== here[0] || b !== there[0]) cluster.hub.firewall(b, a)
- cluster.hub.firewall(a, b)
-}
+      if (a !== here[0] || b !== there[0]) cluster.hub.firewall(b, a)
+      cluster.hub.firewall(a, b)
+    }
   await cluster.add(size)
   await cluster.add(1, { peers: ['server1'] })
   await cluster.add(size - 1)
@@ -95,21 +95,28 @@ test.for<[string, number, (a: number, b: number) => boolean]>([
   expect(await cluster.until(() => !others.some((each) => shows(each, last)), 2500 + 250 * Math.max(10, count), 100)).toBeDefined()
 })
 
-test.for([2, 3, 12])('invariant 9: of %i servers, one that stalls for 0.8 s of every 2 drops a dead leader, and no other', async (count) => {
-  const cluster = await startGraph(count, () => true)
-  const [leader, observer] = cluster.servers as Servers
-  await cluster.pass(5000)
-  const losses = lossesOf(cluster.servers.slice(1))
-  for (let round = 0; round < 9; round += 1) {
-    if (round === 5) leader.kill({ power: true })
-    cluster.hub.pause(observer.name)
-    await cluster.pass(800)
-    cluster.hub.resume(observer.name)
-    await cluster.pass(1200)
-  }
-  expect(losses.sort()).toEqual(namesOf(2, count).map((name) => `${name} lost server1`).sort())
-  expect(observer.node.leader('device_state')?.name).toBe('server2')
-})
+test.for([2, 3, 12])(
+  'invariant 9: of %i servers, one that stalls for 0.8 s of every 2 drops a dead leader, and no other',
+  async (count) => {
+    const cluster = await startGraph(count, () => true)
+    const [leader, observer] = cluster.servers as Servers
+    await cluster.pass(5000)
+    const losses = lossesOf(cluster.servers.slice(1))
+    for (let round = 0; round < 9; round += 1) {
+      if (round === 5) leader.kill({ power: true })
+      cluster.hub.pause(observer.name)
+      await cluster.pass(800)
+      cluster.hub.resume(observer.name)
+      await cluster.pass(1200)
+    }
+    expect(losses.sort()).toEqual(
+      namesOf(2, count)
+        .map((name) => `${name} lost server1`)
+        .sort(),
+    )
+    expect(observer.node.leader('device_state')?.name).toBe('server2')
+  },
+)
 
 test.for([8, 25])('changes of %i servers arrive at once after the head office has restarted, and a branch 3 s later', async (count) => {
   const { cluster, offices, branches } = await startBranches(1, count - 1)
