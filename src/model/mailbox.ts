@@ -29,8 +29,9 @@ export function mailboxFault(name: string): string | undefined {
     : (nameFault(name.slice(0, at), partMaxBytes) ?? nameFault(name.slice(at + 1), partMaxBytes))
 }
 
-/** Reads `100@default`. A name without a context gets `default`, as in Asterisk's voicemail. */
-export function parseMailbox(text: string): string {
+/** Reads `100@default`. A name without a context gets `default`, as in Asterisk's voicemail. Blanks around it come with pasting, and are ignored. */
+export function parseMailbox(written: string): string {
+  const text = written.replaceAll('\u200b', '').trim()
   const fault = mailboxFault(text)
   if (fault !== undefined) throw invalid(`"${text.slice(0, 40)}" is not a mailbox such as 100@default: ${fault}`)
   return text.includes('@') ? text : `${text}@default`

@@ -55,6 +55,12 @@ test('a hint shows what its devices are doing, and a device without a state chan
   expect(hintState([undefined])).toEqual({ code: 4, text: 'Unavailable' })
 })
 
+test('blanks that were pasted with a mailbox are no part of it', () => {
+  for (const pasted of ['100 ', ' 100@default', '\t100@default\r\n', '\u00a0100\u200b']) expect(parseMailbox(pasted)).toBe('100@default')
+  expect(parseMailbox(' front desk@office ')).toBe('front desk@office')
+  for (const wrong of [' ', '100@ ']) expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
+})
+
 test('names are checked where they enter', () => {
   expect(parseEntityId(' 02:AB:00:00:00:01 ')).toBe('02:ab:00:00:00:01')
   for (const wrong of ['02:ab', '00:00:00:00:00:00', '02:ab:00:00:00:01:02', '']) expect(() => parseEntityId(wrong)).toThrow(/entity ID/)
