@@ -66,6 +66,38 @@ describe('no error escapes', () => {
     })
   })
 
+  test('when file descriptors run out while the node starts, or just after', async (t) => {
+    if (!has('prlimit')) t.skip()
+    const [host] = new Lan(t, 1).hosts as [string]
+    const server = await Server.start(t, { host, mdns: true })
+    execFileSync('prlimit', [`--pid=${await server.run(() => process.pid)}`, '--nofile=200:'])
+    await server.run(async ({ node }) => {
+      const { openSync, closeSync } = process.getBuiltinModule('fs')
+      const { setTimeout: sleep } = process.getBuiltinModule('timers/promises')
+      const held: number[] = []
+      const leaveFree = (count: number): void => {
+        try {
+          for (;;) held.push(openSync('/dev/null', 'r'))
+        } catch {
+          for (const descriptor of held.splice(0, count)) closeSync(descriptor)
+        }
+      }
+      const asker = process.getBuiltinModule('dgram').createSocket('udp4').bind(0)
+      for (let count = 0; count <= 8; count += 1) {
+        await node.stop()
+        leaveFree(count)
+        await node.start().catch(() => {})
+        await sleep(100)
+      }
+      leaveFree(0)
+      // A DNS query without questions.
+      asker.send(Buffer.alloc(12), 5353, '127.0.0.1')
+      await sleep(6000)
+      leaveFree(200)
+    })
+    expect(await server.run(hasJoined, 1)).toBe(true)
+  })
+
   /** System calls, their error, and the open files for which they fail. Node.js itself cannot live without reading and writing. */
   const faults: readonly [calls: string, error: string, files?: RegExp][] = [
     ['socket', 'EMFILE'],
@@ -170,6 +202,12 @@ describe('nothing outlives the stop', () => {
     ip(`netns exec ${there} nft table inet t { chain c { type filter hook input priority 0 ; tcp flags syn drop ; } ; }`)
     other.signal('SIGKILL')
     await server.until(({ node }) => node.members()[1]?.connected === false)
+    expect(await server.run(leftovers)).toEqual([])
+  })
+
+  test('of a node that waits for answers to its first query', async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    const server = await Server.start(t, { host, mdns: true })
     expect(await server.run(leftovers)).toEqual([])
   })
 

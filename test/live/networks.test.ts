@@ -1,9 +1,11 @@
 import { execFileSync, spawn } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { rename } from 'node:fs/promises'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout } from 'node:timers/promises'
+import * as dns from 'dns-packet'
 import { expect, test } from 'vitest'
 import { has, makeDirectory } from '../machine.ts'
 import type { Inside } from './inside.ts'
@@ -32,6 +34,29 @@ test.for(Object.entries(networks))('two servers meet without settings %s', async
   for (const host of hosts) prepare?.(host)
   const servers = await Promise.all(hosts.map((host) => Server.start(t, { host, mdns: true })))
   await expectWithin(5000, `two servers meet ${name}`, Promise.all(servers.map((each) => each.until(hasJoined, 2))))
+})
+
+test('a server that starts finds one that only answers queries, in the form of the libp2p specification', async (t) => {
+  const [here, there] = new Lan(t, 2).hosts as [string, string]
+  for (const host of [here, there]) ip(`-n ${host} route add default dev eth0`)
+  const other = await Server.start(t, { host: there, cluster: 'office' })
+  const address = await other.run(({ node }) => `${node.addresses()[0]}/p2p/${node.peer}`)
+  const tag = `_lampfield-${hash('sha1', 'office').slice(0, 8)}._udp.local`
+  // Only `@libp2p/mdns` asks, and only it reads additional records.
+  const answer = dns.encode({
+    type: 'response',
+    answers: [{ name: tag, type: 'PTR', data: `other.${tag}` }],
+    additionals: [{ name: `other.${tag}`, type: 'TXT', data: `dnsaddr=${address}` }],
+  })
+  await other.run(async (_, packet) => {
+    const socket = process.getBuiltinModule('dgram').createSocket('udp4', (message) => {
+      if (message[2]! < 0x80) socket.send(packet, 5353, '224.0.0.251')
+    })
+    await new Promise<void>((resolve) => socket.bind(5353, resolve))
+    socket.addMembership('224.0.0.251')
+  }, answer)
+  const server = await Server.start(t, { host: here, cluster: 'office', mdns: true })
+  await expect.poll(() => server.run(hasJoined, 2), { timeout: 20_000 }).toBe(true)
 })
 
 test('servers with public addresses that know only a third one connect directly, and stay together when it dies', async (t) => {

@@ -1,7 +1,7 @@
 /**
  * Tells the local networks that this node is there, and hears the others: on each network card, over IPv4 and IPv6, with the DNS records of libp2p.
- * One side that hears the other is enough, because it connects. `@libp2p/mdns` 12.0.34 is not used: it sends only by the default route, and a timer
- * in it ends the process when no file descriptor is free.
+ * One side that hears the other is enough, because it connects. `@libp2p/mdns` 12.0.34 sends only by the default route and over IPv4, so it
+ * only makes the query at the start, in `first-query.ts`.
  *
  * Of nodes that have found each other, only the one with the smallest peer ID goes on announcing. The others answer when they hear a new one.
  */
@@ -197,7 +197,7 @@ export class Discovery {
     // An announcement comes over IPv4 and over IPv6, with the same addresses. An earlier release also answers without its cluster, and
     // begins with loopback then.
     if (tag !== serviceTag) return onStranger(cluster === undefined || first === undefined ? host : hostOf(first.address), cluster)
-    // Earlier releases ask when they start.
+    // A node asks when it starts.
     if (packet.type === 'query') return this.#answer()
     const addresses = found.map(({ address }) => address)
     if (first === undefined || first.by === peer) return
