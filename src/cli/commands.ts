@@ -75,6 +75,9 @@ export const queries: readonly Command[] = [
         VERSION: ({ version }) => version ?? '-',
         DISTANCE: ({ status, distance = '-' }) => (status === 'self' ? '-' : distance),
         PATIENCE: ({ status, silenceMaxMs }) => (status === 'self' || silenceMaxMs === undefined ? '-' : durationText(silenceMaxMs)),
+        ...(members.some(({ standby }) => standby) && {
+          STANDBY: ({ standby }: (typeof members)[number]) => (standby === true ? 'yes' : 'no'),
+        }),
       })
       const alarms = Array.from(new Set(members.flatMap(({ alarms }) => alarms)), (alarm) => paint(output, `alarm: ${alarm}`, 'red'))
       const open = keyed ? [] : [paint(output, `cluster "${cluster}" is open: everyone on the network can join and write`, 'yellow')]

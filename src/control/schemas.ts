@@ -77,6 +77,7 @@ export const Member = shape('Member', {
   name: text,
   peer: text,
   status: MemberStatus,
+  standby: Type.Optional(Type.Boolean({ description: 'Whether its node stands by, because its Asterisk does not run.' })),
   connected: flag,
   addresses: listOf(text),
   channels: listOf(Type.Object({ channel: text, publish: flag, subscribe: flag })),

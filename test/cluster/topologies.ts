@@ -54,6 +54,8 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   const keyOf = ({ server }: Host): string => server.options.entityId!
   const running = (): Host[] => hosts.filter(({ state }) => state !== 'down')
   const today = (): Host[] => running().filter(({ release }) => release === undefined)
+  /** Its delay is for good. Releases before 0.4 do not connect over such a link. */
+  const slowLine = random() < 0.3 && hosts.every(({ release }) => release === undefined) ? pick(hosts).line : undefined
   let lost: string | undefined
 
   async function start(host: Host): Promise<void> {
@@ -105,7 +107,7 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   type End = () => unknown
   const ofNetwork: Readonly<Record<string, (host: Host, other: Host) => End | undefined>> = {
     outage: ({ line }) => line && ((line.isOut = true), () => (line.isOut = false)),
-    delay: ({ line }) => line && ((line.delayMs = pick([300, 1000, 2000])), () => (line.delayMs = 0)),
+    delay: ({ line }) => line && ((line.delayMs = pick([300, 1000, 2000])), () => (line.delayMs = line === slowLine ? line.delayMs : 0)),
     cut: ({ name, parent }, other) => (hub.cut(name, (random() < 0.5 ? (parent ?? other) : other).name), () => hub.heal()),
     'one-way cut': ({ name, parent }, other) => (hub.cut(name, (parent ?? other).name, { oneWay: true }), () => hub.heal()),
     partition: () => (hub.partition(hosts.flatMap(({ name }) => (random() < 0.5 ? name : []))), () => hub.heal()),
@@ -233,20 +235,46 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   const writer = pick(working())
   change(writer)
   const hasArrived = (): boolean => today().every(({ server }) => server.node.get('device_state', keyOf(writer)) === writer.lamp)
-  if ((await cluster.until(hasArrived, hub.isForwarding ? 800 : 30_000, 50)) === undefined) fail(8, `a change of ${writer.name} is late`)
+  if ((await cluster.until(hasArrived, hub.isForwarding ? 800 + 2 * (slowLine?.delayMs ?? 0) : 60_000, 50)) === undefined)
+    fail(8, `a change of ${writer.name} is late`)
 
-  // All drop a server that loses power, also one that stalls again and again.
+  // A pair gives no two sides of a partition a majority, also when its standby takes over.
+  const standby = today().find(({ isStandby }) => isStandby)
+  if (standby !== undefined && today().length === hosts.length && hosts.length <= 8) {
+    const side = hosts.filter((host) => host === standby || (host !== standby.partner && random() < 0.5))
+    log(
+      '== partition',
+      side.map(({ name }) => name),
+    )
+    hub.partition(side.map(({ name }) => name))
+    standby.server.node.standBy(false)
+    await cluster.pass(45_000)
+    const leaders = hosts.filter(({ server }) => server.node.leader('device_state', { servers })?.status === 'self')
+    if (servers > 1 && leaders.length > 1) fail(14, `${leaders.map(({ name }) => name).join(' and ')} lead`)
+    standby.server.node.standBy(true)
+    hub.heal()
+    await converge(healMs)
+  }
+
+  // All drop a server that loses power, although one of them stalls again and again, and another one restarts.
   const [victim, observer] = [pick(hosts.filter(isLeaf)), pick(hosts)]
-  log('== power failure', victim.name, 'while', observer.name, 'stalls')
+  const bystander = today().find((host) => isLeaf(host) && ![victim, observer].includes(host) && host.partner === undefined)
+  log('== power failure', victim.name, 'while', observer.name, 'stalls, and', bystander?.name, 'restarts')
+  if (bystander !== undefined) {
+    bystander.state = 'down'
+    await bystander.server.stop({ returnMs: 60_000 })
+    await cluster.pass(5000)
+  }
   const endStalls = observer === victim ? undefined : stallRegularly(observer)
   victim.state = 'down'
   victim.server.kill({ power: true })
   const counts = ({ server }: Host): boolean =>
     server.node.members().some(({ name, status }) => name === victim.name && status !== 'dead' && status !== 'left')
-  if ((await cluster.until(() => !today().some(counts), 60_000, 1000)) === undefined)
+  if ((await cluster.until(() => !today().some(counts), slowLine?.delayMs ? 120_000 : 45_000, 1000)) === undefined)
     fail(5, `${today().find(counts)!.name} has not dropped ${victim.name}`)
   endStalls?.()
-  await converge(60_000)
+  if (bystander !== undefined) await start(bystander)
+  await converge(healMs)
 }
 
 /** A connected graph of 2 to 40 servers, which have not started. */

@@ -35,7 +35,7 @@ export function Servers({ members, onChoose, onForget }: ServersProps): JSX.Elem
       <ServerMap members={members} />
       <ul>
         {members.map((member) => (
-          <li key={member.entity} data-status={member.status} title={[member.entity, ...member.addresses].join('\n')}>
+          <li key={member.peer} data-status={member.status} title={[member.entity, ...member.addresses].join('\n')}>
             <b>
               <button type="button" class="link" title="Show its lamps" onClick={() => onChoose(member.name)}>
                 <Name>{member.name}</Name>
@@ -48,6 +48,7 @@ export function Servers({ members, onChoose, onForget }: ServersProps): JSX.Elem
                 ? `${member.status === 'self' ? 'up' : member.status} for ${span(member.statusForMs)}`
                 : `last heard at ${shortTime(Date.now() - member.heardAgoMs)}`}
               {isHere(member) && member.status !== 'self' && ` · ${member.distance}, may be silent for ${span(member.silenceMaxMs ?? 0)}`}
+              {member.standby === true && ' · standby'}
               {isHere(member) && member.asterisk !== null && (
                 <span data-tone={member.asterisk === 'silent' ? 'bad' : undefined}>
                   {' '}
@@ -86,7 +87,7 @@ function ServerMap({ members: [self, ...others] }: { readonly members: readonly 
   if (self === undefined || rows === 0 || rows > 8) return null
   const height = rows * 46 + (dead.length > 0 ? 24 : 10)
   const place = (member: Member, x: number, y: number): JSX.Element => (
-    <g key={member.entity} data-status={member.status}>
+    <g key={member.peer} data-status={member.status}>
       {member !== self && <line class={member.connected ? '' : 'indirect'} x1="40" y1={height / 2 - 8} x2={x} y2={y} />}
       <circle cx={x} cy={y} r="8" />
       <text x={x} y={y + 21}>

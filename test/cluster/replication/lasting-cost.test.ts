@@ -83,10 +83,10 @@ test('invariant 7: each of 10,000 runs that writes leaves less than 100 bytes on
   const cluster = new VirtualCluster({ seed: 1 })
   const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
   await cluster.settle()
-  // Each change of the entity ID begins a writer, as a start does, without reading the disk again.
   for (let run = 0; run < 10_000; run += 1) {
-    if (run % 1000 === 0) await writer.stop().then(() => writer.start())
-    await writer.node.useEntity(entityIdOf(10 + run))
+    // A start reads the whole disk. A new entity ID begins a new writer just as a start does, and keeps the test quick.
+    if (run < 300) await writer.stop().then(() => writer.start())
+    else await writer.node.useEntity(entityIdOf(run))
     for (const value of ['first', 'second']) await writer.node.set(db, 'desk/1', `${value} ${run}`)
     if (run % 20 === 0) await cluster.pass(100)
   }
