@@ -34,7 +34,10 @@ test.each([1, 2, 3, 4, 5, 6, afterAnOutage])('invariants 1, 5, 9 and 10 hold in 
 
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
 
-test.each(seeds(30))('invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i', async (seed) => {
+/** The standby of a pair takes over, and hears only later that its partner stands by. */
+const takeOver = 47
+
+test.each([...seeds(30), takeOver])('invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i', async (seed) => {
   await simulateTopology(seed).catch((cause: Error) => {
     throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`, { cause })
   })

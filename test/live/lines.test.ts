@@ -165,7 +165,13 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
       for (let number = 0; number < 500; number += 1) void node.set('device_state', `PJSIP/${number}`, 'NOT_INUSE')
     })
     const branch = await start(t, lines[0]!.host, 'branch')
+    t.expect(await branch.run(async ({ node }) => (await node.check()).agreed)).toBe(false)
     await branch.until(({ warnings }) => warnings.length > 0)
+    // The alarm lasts, although the connection is replaced again and again.
+    await pass(65_000)
+    t.expect(await branch.run(({ events }) => events.flatMap(({ type, detail }) => (type === 'alarm' ? detail.phase : [])))).toEqual([
+      'begun',
+    ])
     t.expect(await branch.run(({ warnings }) => warnings)).toEqual([t.expect.stringMatching(/10\.77\.0\.1.* MTU/)])
     t.expect(await branch.run(hasAlarm, 'MTU')).toBe(true)
   })

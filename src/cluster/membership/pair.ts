@@ -2,14 +2,16 @@
  * Two servers with one entity ID are a pair once they have run side by side while one of them stood by. Each keeps its partner on disk and names
  * it in its description, so all nodes know the pair, also during a partition and after a restart.
  */
-import { isStandby, runsBeside } from './election.ts'
+import { conflictMs, isStandby } from './election.ts'
 import { isLive } from './failure-detector.ts'
 import type { Member, Partner } from './member.ts'
 
 /** The partner of this node, given the one that it has had. */
 export function partnerOf(self: Member, all: readonly Member[], known: Partner | undefined): Partner | undefined {
   const twins = all.filter((other) => other !== self && other.feed.entity === self.feed.entity)
-  const beside = twins.find((other) => runsBeside(other, self) && (known !== undefined || isStandby(other) || isStandby(self)))
+  // An earlier run of this node is not heard after this one has started.
+  const runsBeside = ({ status, health }: Member): boolean => status === 'alive' && health.heardAt > self.health.appearedAt + conflictMs
+  const beside = twins.find((other) => runsBeside(other) && (known !== undefined || isStandby(other) || isStandby(self)))
   if (beside !== undefined) return { name: beside.description!.name, peer: beside.peer }
   return twins.some(({ peer, status }) => peer === known?.peer && status === 'left') ? { ...known!, hasLeft: true } : known
 }

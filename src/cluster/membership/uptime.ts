@@ -11,11 +11,11 @@ const pauseMs = 20
 export class Uptime {
   readonly #timer: Timer
   #dueAt = Number.POSITIVE_INFINITY
-  /** The sum of all stalls, and the time of the machine at the last reading. */
   #stalledMs = 0
-  #readAt = 0
+  /** The time of the machine at the last reading. */
+  machineMs = 0
   /** The last stall: when it began on the machine's clock, and when it and its recovery ended on this one. */
-  #stall = { from: 0, to: Number.NEGATIVE_INFINITY, recoveredAt: 0 }
+  stall: { readonly from: number; readonly to: number; readonly recoveredAt: number } = { from: 0, to: -Infinity, recoveredAt: 0 }
 
   constructor(
     readonly machine: Clock,
@@ -43,27 +43,18 @@ export class Uptime {
   }
 
   now(): number {
-    const from = this.#readAt
-    this.#readAt = this.machine.now()
-    const stallMs = Math.max(0, this.#readAt - this.#stalledMs - this.#dueAt - slackMs)
+    const from = this.machineMs
+    this.machineMs = this.machine.now()
+    const stallMs = Math.max(0, this.machineMs - this.#stalledMs - this.#dueAt - slackMs)
     this.#stalledMs += stallMs
-    const now = this.#readAt - this.#stalledMs
-    if (stallMs > 2 * slackMs) this.#stall = { from, to: now, recoveredAt: now + Math.min(recoveryMaxMs, 3 * stallMs) }
+    const now = this.machineMs - this.#stalledMs
+    if (stallMs > 2 * slackMs) this.stall = { from, to: now, recoveredAt: now + Math.min(recoveryMaxMs, 3 * stallMs) }
     return now
-  }
-
-  /** The time of the machine at the last reading. */
-  get machineMs(): number {
-    return this.#readAt
   }
 
   /** The earliest time of the machine at which the data that is read now can have arrived. */
   arrivedAt(now: number): number {
-    return now < this.#stall.to + slackMs ? this.#stall.from : this.#readAt
-  }
-
-  get recoveredAt(): number {
-    return this.#stall.recoveredAt
+    return now < this.stall.to + slackMs ? this.stall.from : this.machineMs
   }
 
   /** Calls the task at this time at the latest. */

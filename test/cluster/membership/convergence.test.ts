@@ -189,6 +189,18 @@ test('a server that restarts during the planned restart of another one has the s
   expect([shows(b, a), shows(c, a)]).toEqual([false, false])
 })
 
+test('a server that is back from a planned restart is reported as alive again', async () => {
+  const cluster = await startGraph(2, () => true)
+  const [a, b] = cluster.servers as Servers
+  await cluster.pass(5000)
+  const statuses: string[] = []
+  b.node.addEventListener('member', ({ detail }) => statuses.push(detail.to))
+  await a.stop({ returnMs: 5000 })
+  await start(a)
+  await cluster.pass(5000)
+  expect(statuses).toEqual(['suspect', 'alive'])
+})
+
 test('a partition of days heals, although only one side can dial, and has the address from a server that is gone', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const options = { heartbeatMs: 60_000, mdns: false }
