@@ -37,6 +37,8 @@ export class VirtualLan {
   changedAt = 0
   /** @internal Without forwarding, a published message reaches only the neighbours of its author. */
   isForwarding = true
+  /** @internal Gossipsub grafts peers until its mesh has so many, and forwards on the links that either end has grafted. */
+  meshSize = 6
 
   constructor(
     readonly clock: VirtualClock,

@@ -51,6 +51,8 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
     host.server.release = await libraryOf(host.release)
     log(host.name, 'has release', host.release)
   }
+  // With a small mesh, small clusters have the gaps in it that large ones have with the real size.
+  if (hosts.every(({ release }) => release === undefined)) hub.meshSize = pick([1, 2, 6])
   const keyOf = ({ server }: Host): string => server.options.entityId!
   const running = (): Host[] => hosts.filter(({ state }) => state !== 'down')
   const today = (): Host[] => running().filter(({ release }) => release === undefined)
