@@ -61,7 +61,7 @@ function encodingOf([first, second]: Uint8Array): string {
   return (first === 0xfe && second === 0xff) || (first === 0 && second !== 0) ? 'utf-16be' : 'utf-8'
 }
 
-function decodeText(bytes: Uint8Array): TextFile {
+export function decodeText(bytes: Uint8Array): TextFile {
   const encoding = encodingOf(bytes)
   const legacyLines = new Set<number>()
   let text = new TextDecoder(encoding).decode(bytes)

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
 import { readAsteriskConf } from '../../src/cli/setup/asterisk-conf.ts'
-import { Draft } from '../../src/cli/setup/draft.ts'
+import { Draft } from '../../src/cli/files/draft.ts'
 import { makeDirectory } from '../machine.ts'
 
 const directories = makeDirectory()

@@ -1,10 +1,21 @@
 /** `invite` and `join` without systemd. live/debian.test.ts has them with the service. */
-import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import {
+  chownSync,
+  existsSync,
+  lchownSync,
+  lstatSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { readConfiguration } from '../../src/cli/configuration.ts'
 import { lineOf } from '../../src/cli/join/invitation.ts'
-import { makeDirectory } from '../machine.ts'
+import { has, makeDirectory } from '../machine.ts'
 import { cli, startNode } from './cli.ts'
 
 const directory = makeDirectory()
@@ -71,9 +82,27 @@ test('join keeps all other lines and an earlier key, and a second run changes no
   const written = readFileSync(config, 'utf8')
   expect(written).toMatch(/name = Köln\n; cluster => old\n[^]*\[asterisk\]\n$/)
   expect(statSync(config).mode & 0o777).toBe(0o640)
+  const { ino } = statSync(config)
   await cli(['join', line, ...flags])
-  expect([readFileSync(config, 'utf8'), readdirSync(folder).length]).toEqual([written, 3])
+  expect([readFileSync(config, 'utf8'), readdirSync(folder).length, statSync(config).ino]).toEqual([written, 3, ino])
 })
+
+test.runIf(has('root')).each(['lampfield.conf', 'cluster.key'])(
+  'join follows a link %s of root, and none of another user',
+  async (name) => {
+    const [{ flags, folder, read }, { config: target }] = [server(), server('[general]\n')]
+    const [link, user] = [join(folder, name), 4001]
+    mkdirSync(folder)
+    chownSync(folder, user, user)
+    symlinkSync(target, link)
+    lchownSync(link, user, user)
+    expect(await cli(['join', line, ...flags])).toMatchObject({ code: 1, err: expect.stringContaining(`leads to ${target}`) })
+    expect([readdirSync(folder), readFileSync(target, 'utf8')]).toEqual([[name], '[general]\n'])
+    lchownSync(link, 0, 0)
+    expect(await cli(['join', line, ...flags])).toMatchObject({ code: 0 })
+    expect([read(), lstatSync(link).isSymbolicLink()]).toEqual([joined, true])
+  },
+)
 
 test('the first invite makes the key, and its line brings name, key, addresses and reducers to another server', async (t) => {
   const [first, second] = [server('[general]\ncluster = office\n[reducers]\nlatest = Custom:night*, Custom:door\n'), server()]

@@ -1,5 +1,7 @@
 /** The setup on Asterisk as people configure it: it works, or it changes nothing and names the line to write. */
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
+import { statSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { has } from '../machine.ts'
@@ -31,7 +33,7 @@ const realtime = (more = ''): Files => ({
   'pjsip.conf': `${udp}[retired]\ntype=endpoint\n`,
 })
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
+describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   const life = fileLifetime()
   let [server, other] = [] as unknown as [PbxServer, PbxServer]
   let hasChanSip = false
@@ -224,14 +226,54 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
     await statesFlow()
   })
 
+  test('writes no file of root that the user asterisk links to or includes, and follows the links of root', async () => {
+    await begin({})
+    const asAsterisk = (command: string): Promise<string> =>
+      server.run(`cd /etc/asterisk; setpriv --reuid asterisk --regid asterisk --clear-groups sh -c '${command}'`)
+    const target = (): Promise<string> => server.run('stat -c "%U %i" /opt/acl.conf; cat /opt/acl.conf')
+    await server.write('/opt/acl.conf', '[strict]\ntype=acl\ndeny=127.0.0.64/26\n')
+    const before = await target()
+    await asAsterisk('ln -s /opt/acl.conf pjsip_lampfield.conf')
+    await refuses(/pjsip_lampfield.conf cannot be changed: a link .* leads to \/opt\/acl.conf/)
+    await asAsterisk('rm pjsip_lampfield.conf; echo "#include /opt/acl.conf" >>pjsip.conf')
+    await refuses(/\/opt\/acl.conf cannot be changed: .* add "permit=127.0.0.70" to \[strict\]/)
+    await asAsterisk('sed -i /acl.conf/d pjsip.conf; for end in new old; do ln -s /opt/acl.conf .pjsip.conf.$end; done')
+    expect(await attempt('lampfield asterisk setup --yes && lampfield asterisk setup --undo')).toMatch(/exit 0$/)
+    expect(await target()).toBe(before)
+
+    await server.run('cd /etc/asterisk; install -m 644 pjsip.conf /opt/; ln -sf /opt/pjsip.conf .')
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    expect(await server.run('readlink /etc/asterisk/pjsip.conf; cat /opt/pjsip.conf')).toMatch(/^\/opt[^]*include pjsip_lampfield.conf$/)
+  })
+
+  test('names the line for a pjsip.conf that it cannot change, leaves one alone that has it, and hides a password', async (t) => {
+    await begin({ '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n' })
+    const file = '/etc/asterisk/pjsip.conf'
+    await server.run(`chown root: ${file}; chmod 644 ${file}; mount --bind ${file} ${file}`)
+    t.onTestFinished(async () => void (await server.run(`umount ${file}`)))
+    await refuses(/pjsip.conf cannot be changed: it is mounted as a single file.* add "#(try)?include pjsip_lampfield.conf"/)
+    await server.run(`echo '#include pjsip_lampfield.conf' >>${file}; mount -o remount,bind,ro ${file}`)
+    // Release 0.4.1 left the file open to all.
+    for (const before of ['true', 'chmod 644 /etc/asterisk/pjsip_lampfield.conf']) {
+      expect(await attempt(`${before}; lampfield asterisk setup --yes`)).toMatch(/exit 0$/)
+      expect(await server.run('stat -c "%U %a" /etc/asterisk/pjsip_lampfield.conf')).toBe('asterisk 600')
+    }
+    await statesFlow()
+  })
+
   test('restores every byte after Ctrl-C, and after a refusal that only Asterisk can explain', async () => {
     await begin({
       'sorcery.conf': '[acl]\nacl=config,firewall.conf,criteria=type=acl\n',
       'firewall.conf': '[strict]\ntype=acl\ndeny=127.0.0.64/26\n',
     })
-    const [files, objects] = [await filesNow(), await server.console('pjsip list endpoints')]
-    const isRestored = async (): Promise<void> =>
-      expect([await filesNow(), await server.console('pjsip list endpoints')]).toEqual([files, objects])
+    // Only an access control list lets Asterisk read the file.
+    const user = await server.run('cd /etc/asterisk; chown root: pjsip.conf; chmod 600 pjsip.conf; id -u asterisk')
+    const outside = `/proc/${server.pid}/root/etc/asterisk/pjsip.conf`
+    execFileSync('setfacl', ['-m', `user:${user}:r`, outside])
+    const attributes = (): string => execFileSync('getfacl', ['-np', outside], { encoding: 'utf8' }) + statSync(outside).mtimeMs
+    const now = async (): Promise<string[]> => [await filesNow(), await server.console('pjsip list endpoints'), attributes()]
+    const before = await now()
+    const isRestored = async (): Promise<void> => expect(await now()).toEqual(before)
 
     const output = text(server.spawn(['setsid', '--wait', 'sh', '-c', 'echo $$ >/root/pid; exec lampfield asterisk setup --yes']).stdout!)
     await until(async () => (await server.console('pjsip list endpoints')).includes('lampfield'))

@@ -3,7 +3,7 @@
  * tell this, because it keeps its old objects when a file is wrong.
  */
 import { join, resolve } from 'node:path'
-import type { Draft } from './draft.ts'
+import type { Draft } from '../files/draft.ts'
 
 export interface Place {
   readonly file: string

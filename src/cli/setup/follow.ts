@@ -1,5 +1,6 @@
 /** What the setup adds for the setting `follow`: a password between node and Asterisk, and on plain Asterisk the dialplan. */
 import { randomBytes } from 'node:crypto'
+import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
 import { followedKinds, switchDialplan } from '../../asterisk/switch-table.ts'
@@ -23,7 +24,9 @@ export function planPassword(site: Site, node: NodeConf): readonly [AsteriskSett
   if (keyFile === undefined || settings.credentials !== undefined) return [settings, []]
   const password = randomBytes(18).toString('hex')
   // The node can read its cluster key, and other users cannot.
-  site.draft.writeLike(passwordFileOf(node), keyFile, `${password}\n`, 'a password, so that only the node can set a forwarding')
+  site.draft.write(passwordFileOf(node), `${password}\n`, 'a password, so that only the node can set a forwarding', {
+    secret: statSync(keyFile),
+  })
   return [{ ...settings, credentials: { username: settings.name, password } }, [line]]
 }
 

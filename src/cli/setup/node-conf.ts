@@ -1,12 +1,10 @@
 /** The lines of lampfield.conf that the setup writes. What the administrator has set stays. */
-import { existsSync } from 'node:fs'
 import { dirname } from 'node:path'
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
-import { readTextFile } from '../../control/text-file.ts'
 import { readConf } from '../conf-file.ts'
 import { configurationFile, faultsError, readConfiguration, type Flags, type SettingView } from '../configuration.ts'
 import { bridgeSettings, path } from '../settings.ts'
-import { inUtf8, type Draft } from './draft.ts'
+import { Draft, inUtf8 } from '../files/draft.ts'
 import { appended, isMarked, madeLine, marked, unmarked } from './marks.ts'
 
 const header = /^\s*\[asterisk\]/i
@@ -17,7 +15,6 @@ export class NodeConf {
   readonly settings: AsteriskSettings
   readonly isOff: boolean
   readonly #views: readonly SettingView[]
-  /** Only the Debian package brings the file. */
   readonly #lines: readonly string[]
 
   constructor(flags: Flags, env: NodeJS.ProcessEnv) {
@@ -27,7 +24,7 @@ export class NodeConf {
     this.settings = bridgeSettings(configuration.settings)
     this.isOff = configuration.settings.asterisk.mode === 'off'
     this.#views = configuration.views
-    this.#lines = existsSync(this.file) ? readTextFile(this.file, 'the configuration file').text.split('\n') : [madeLine, '']
+    this.#lines = this.#linesIn(new Draft())
   }
 
   /** The path of the cluster key. */
@@ -55,23 +52,31 @@ export class NodeConf {
   /** Plans these settings of [asterisk] in place of the earlier ones of the setup. The file is in UTF-8 afterwards. */
   write(draft: Draft, settings: readonly (readonly [key: string, value: string])[]): void {
     const isOwn = (line: string): boolean => isMarked(line) && !header.test(line)
-    const others = this.#lines.filter((line) => !isOwn(line))
+    const present = this.#linesIn(draft)
+    const others = present.filter((line) => !isOwn(line))
     const chosen = readConf(this.file, others.join('\n'), []).filter(({ section }) => section === 'asterisk')
     const wanted = settings.filter(([key]) => !chosen.some((entry) => entry.key === key))
     const own = wanted.map(([key, value]) => marked(`${key} = ${value}`))
-    if (own.toSorted().join('\n') === this.#lines.filter(isOwn).sort().join('\n')) return
+    if (own.toSorted().join('\n') === present.filter(isOwn).sort().join('\n')) return
     const lines = others.some((line) => header.test(line)) ? others : appended(others, marked('[asterisk]'))
     const text = lines.toSpliced(lines.findIndex((line) => header.test(line)) + 1, 0, ...own).join('\n')
-    draft.write(this.file, inUtf8(text), `set ${[...new Set(wanted.map(([key]) => key))].join(', ')} in [asterisk]`)
+    const added = wanted.filter((_, index) => !present.includes(own[index]!)).map(([key, value]) => `"${key} = ${value}"`)
+    draft.write(this.file, inUtf8(text), added.length > 0 ? `set ${added.join(', ')} in [asterisk]` : 'remove lines from [asterisk]')
   }
 
   /** Plans that all lines of the setup are gone. */
   remove(draft: Draft): void {
     if (!this.isSetUp) return
-    const entries = readConf(this.file, this.#lines.filter((line) => header.test(line) || !isMarked(line)).join('\n'), [])
+    const present = this.#linesIn(draft)
+    const entries = readConf(this.file, present.filter((line) => header.test(line) || !isMarked(line)).join('\n'), [])
     // Settings of the administrator still need the name of their section.
     const needsHeader = entries.some(({ section }) => section === 'asterisk')
-    const lines = unmarked(this.#lines.map((line) => (needsHeader && line === marked('[asterisk]') ? '[asterisk]' : line)))
+    const lines = unmarked(present.map((line) => (needsHeader && line === marked('[asterisk]') ? '[asterisk]' : line)))
     draft.write(this.file, lines && inUtf8(lines.join('\n')), 'take back the lines of the setup')
+  }
+
+  /** Only the Debian package brings the file. */
+  #linesIn(draft: Draft): string[] {
+    return draft.readText(this.file)?.split('\n') ?? [madeLine, '']
   }
 }

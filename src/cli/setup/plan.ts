@@ -50,6 +50,7 @@ export async function makePlan(running: Survey, node: NodeConf, { held, mailboxS
     'pjsip.conf',
     pjsipConf(settings, { transport, hasEndpoint }) + transportConf,
     `exchange states with the node at ${addressText(sipListen)}${ownTransport}`,
+    hasEndpoint && settings.credentials !== undefined,
   )
   planAdmission(site, settings)
   const ofFreepbx = site.isFreepbx ? await planFreepbx(site, settings) : []
@@ -66,6 +67,7 @@ export async function makePlan(running: Survey, node: NodeConf, { held, mailboxS
     ...ofPassword,
     ...(polls || hasStorage ? [['mailbox_storage', settings.mailboxStorage === 'shared' ? 'shared' : 'separate'] as const] : []),
   ])
+  site.obstacles.push(...site.draft.obstacles)
   return { site, settings, modules, needsStorage: polls && !hasStorage && node.chosenAt('mailbox_storage') === undefined }
 }
 
@@ -75,6 +77,7 @@ export function makeUndoPlan(running: Survey, node: NodeConf): Site {
   site.removeAll()
   node.remove(site.draft)
   planPasswordRemoval(site, node)
+  site.obstacles.push(...site.draft.obstacles)
   return site
 }
 
@@ -89,6 +92,7 @@ function planEndpoint(site: Site, settings: AsteriskSettings, transport: string 
     requireFile(site, types)
     return true
   }
-  site.writePart('pjsip_wizard.conf', ownHeader + wizardConf(settings, transport), 'the endpoint of the node, beside those of the database')
+  const reason = 'the endpoint of the node, beside those of the database'
+  site.writePart('pjsip_wizard.conf', ownHeader + wizardConf(settings, transport), reason, settings.credentials !== undefined)
   return false
 }

@@ -1,6 +1,6 @@
 /** The Asterisk that runs on this machine, asked through its console. */
 import { spawn } from 'node:child_process'
-import { closeSync, openSync, readSync, statSync } from 'node:fs'
+import { closeSync, lstatSync, openSync, readSync, statSync } from 'node:fs'
 import { stripVTControlCharacters } from 'node:util'
 import type { Address } from '../../asterisk/settings.ts'
 import { LampfieldError } from '../../model/error.ts'
@@ -29,6 +29,8 @@ export interface Survey {
   /** The directory of its configuration. */
   readonly directory: string
   readonly moduleDirectory: string
+  /** The user and group that it runs as. */
+  readonly user: { readonly uid: number; readonly gid: number }
   readonly hasEntityId: boolean
   /** The modules that run, such as `res_pjsip.so`. */
   readonly modules: ReadonlySet<string>
@@ -85,8 +87,13 @@ export async function survey(firstMaxMs?: number): Promise<Survey> {
     rows('pjsip show identifies', /^ Identify: +([^<\n].*)\/(.*)((?:\n +Match: .*)*)/gm),
     rows('pjsip show identifiers', /^(\w+) *$/gm),
   ])
+  const directory = setting('Configuration directory') ?? '/etc/asterisk'
+  // Asterisk writes its PID file after it has given up the rights of root.
+  const { uid, gid } = lstatSync(setting('PID file') ?? '', { throwIfNoEntry: false }) ??
+    statSync(directory, { throwIfNoEntry: false }) ?? { uid: -1, gid: -1 }
   return {
-    directory: setting('Configuration directory') ?? '/etc/asterisk',
+    directory,
+    user: { uid, gid },
     moduleDirectory: setting('Module directory') ?? '/usr/lib/asterisk/modules',
     hasEntityId: setting('Entity ID') !== '00:00:00:00:00:00',
     modules: new Set(modules.flat()),

@@ -8,7 +8,7 @@ import type { Call } from '../commands.ts'
 import { paint, type Output, type Terminal } from '../terminal.ts'
 import { firewallRemedy } from './freepbx.ts'
 import { NodeConf } from './node-conf.ts'
-import { makePlan, makeUndoPlan, type Plan } from './plan.ts'
+import { makePlan, makeUndoPlan } from './plan.ts'
 import { asterisk, survey } from './running.ts'
 import type { Site } from './site.ts'
 import { becomesTrue, Transaction } from './transaction.ts'
@@ -29,7 +29,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
   const { stdout } = terminal
   const held = (await client.asterisk<BridgeStatus>().catch(() => undefined))?.sipListen
   let plan = await makePlan(await survey(), node, { held })
-  refuseObstacles(plan)
+  refuseObstacles(plan.site)
   showPlan(plan.site, stdout, plan.modules)
   if (options['dryRun'] !== undefined) return true
 
@@ -45,7 +45,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
     }
     // The files may have changed while the question was open.
     plan = await makePlan(await survey(), new NodeConf(options, terminal.env), { held, ...answers })
-    refuseObstacles(plan)
+    refuseObstacles(plan.site)
   }
 
   if (!succeeded(await new Transaction(plan.site, client, stdout).connect(plan), stdout)) return false
@@ -63,6 +63,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
 
 async function disconnect({ options, terminal: { stdout }, client }: Call, node: NodeConf): Promise<boolean> {
   const site = makeUndoPlan(await survey(), node)
+  refuseObstacles(site)
   showPlan(site, stdout, [])
   for (const member of await strandedMembers(client, node.settings.name))
     stdout.write(
@@ -80,7 +81,7 @@ async function disconnect({ options, terminal: { stdout }, client }: Call, node:
   return true
 }
 
-function refuseObstacles({ site: { obstacles } }: Plan): void {
+function refuseObstacles({ obstacles }: Site): void {
   if (obstacles.length > 0) throw new LampfieldError('peer-unreachable', [...obstacles, 'Nothing was changed.'].join('\n'))
 }
 

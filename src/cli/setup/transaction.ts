@@ -1,10 +1,11 @@
 /** Applies a plan to Asterisk and its node. Either states flow both ways afterwards, or all files are as before. */
-import { existsSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import { addressText } from '../../asterisk/settings.ts'
 import type { ControlClient } from '../../control/client.ts'
 import { LampfieldError } from '../../model/error.ts'
+import { Draft } from '../files/draft.ts'
 import type { Output } from '../terminal.ts'
 import type { Plan } from './plan.ts'
 import { asterisk, execute, followLogs, shownName, survey } from './running.ts'
@@ -87,6 +88,7 @@ export class Transaction {
     try {
       const causes = await steps().catch((error: Error) => [this.#interrupt.signal.aborted ? interrupted : error.message])
       if (causes.length > 0) await this.#rollBack(nodeRan, (error) => void causes.push(error.message))
+      else this.#site.draft.commit()
       return causes
     } finally {
       process.off('exit', restore)
@@ -119,16 +121,14 @@ export class Transaction {
     if (site.conf('acl.conf').files.some((file) => files.includes(file))) await reload('acl')
     const dialplan = site.partOf('extensions.conf')
     if (existsSync(dialplan) || files.includes(dialplan)) await asterisk('dialplan reload')
-    const roots = ['pjsip.conf', 'pjsip_wizard.conf'].map((name) => site.at(name))
     // Asterisk keeps the objects of a file that is gone, but not those of an empty one.
-    const gone = roots.filter((file) => files.includes(file) && !existsSync(file))
-    for (const file of gone) writeFileSync(file, '')
-    // It skips a reload if no file is newer. A file that a wildcard no longer finds escapes this test.
-    for (const file of roots.filter((root) => existsSync(root))) utimesSync(file, new Date(), new Date())
+    const empty = new Draft()
+    for (const file of files) if (file.startsWith(site.at('/')) && !existsSync(file)) empty.write(file, '', 'for the reload')
     try {
+      empty.apply()
       for (const module of ['res_pjsip.so', 'res_pjsip_outbound_publish.so', 'res_pjsip_publish_asterisk.so']) await reload(module)
     } finally {
-      for (const file of gone) rmSync(file)
+      empty.restore()
     }
   }
 
