@@ -45,6 +45,9 @@ const pagePolicy =
 
 export const problemType = 'application/problem+json'
 
+/** Asterisk's function CURL returns the body whatever the status is. So these routes answer an error with an empty one. */
+export const isForDialplan = (url = ''): boolean => /^\/(where|db)([/?]|$)/.test(url)
+
 /** The status of each error of the library, and of those that only HTTP has. */
 const statusOf: Readonly<Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-found' | 'internal', number>> = {
   'invalid-argument': 400,
@@ -64,6 +67,8 @@ const statusOf: Readonly<Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-
   'limit-reached': 507,
   'not-kept': 507,
 }
+
+const emptyFailure = Type.Null({ description: 'It failed. The body is empty.' })
 
 export function problem(code: keyof typeof statusOf, detail: string, status: number = statusOf[code]): Problem {
   return { type: 'about:blank', title: STATUS_CODES[status] ?? 'Error', status, detail, code }
@@ -88,7 +93,13 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
       // Loopback addresses need no token.
       security: [{}, { token: [] }],
     },
-    transform: ({ schema, url, route }) => ({ schema: describedInput(schema, String(route.method)), url: url.replace('*', ':name') }),
+    transform: ({ schema, url, route }) => ({
+      schema: {
+        ...describedInput(schema, String(route.method)),
+        ...(isForDialplan(url) && { response: { ...(schema.response as object), default: emptyFailure } }),
+      },
+      url: url.replace('*', ':name'),
+    }),
   })
   app.setSerializerCompiler(() => JSON.stringify)
   // As in Asterisk, parameters can be in the query or in the body.
@@ -111,7 +122,8 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   app.setErrorHandler<FastifyError>((error, { method, url }, reply) => {
     const found = problemOf(error)
     if (found.code === 'internal') log.error(`${method} ${url} failed: ${error.message}`, { stack: error.stack })
-    return reply.code(found.status).type(problemType).send(found)
+    reply.code(found.status)
+    return isForDialplan(url) ? reply.send() : reply.type(problemType).send(found)
   })
 
   for (const add of [nodeRoutes, clusterRoutes, deviceStateRoutes, mailboxRoutes, eventRoute]) {

@@ -34,7 +34,8 @@ test.each([
   ['CF/104', '0900123', 'set them in Asterisk'],
 ])('the key %s with a wrong value or name is refused', async (key, value, reason) => {
   const response = await post(key, value)
-  expect([response.status, await response.text()]).toEqual([400, expect.stringContaining(reason)])
+  expect([response.status, await response.text()]).toEqual([400, ''])
+  await expect(served.client.putValue(key, value)).rejects.toThrow(reason)
   expect(await text(key)).toBe('')
 })
 

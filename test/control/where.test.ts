@@ -1,4 +1,6 @@
 /** Questions that a dialplan and an administrator ask about one phone or mailbox. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { cli } from '../cli/cli.ts'
 import { ServedNode } from './served-node.ts'
@@ -12,6 +14,21 @@ test('a dialplan that picks up a call gets only the servers where the phone ring
   await beta.node.set('device_state', 'PJSIP/101', 'RINGINUSE')
   await expect.poll(() => where('')).toBe('alpha,beta')
   expect(await where('?ringing=true')).toBe('beta')
+})
+
+test('a dialplan gets an empty body for each error, and a program gets the reason', async () => {
+  await using alpha = await ServedNode.start('alpha')
+  const [tokenFile, token] = [join(alpha.directory, 'token'), 'a-token-that-is-long-enough']
+  writeFileSync(tokenFile, token, { mode: 0o600 })
+  await alpha.server.useHttp({ host: '127.0.0.1', port: 0, tokenFile })
+  const ask = async (path: string, given: string): Promise<unknown[]> => {
+    const response = await fetch(alpha.url + path, { headers: { authorization: `Bearer ${given}` } })
+    return [response.status, await response.text()]
+  }
+  for (const path of ['/where/PJSIP/101', '/db/desk/104']) expect(await ask(path, 'wrong'), path).toEqual([401, ''])
+  for (const path of ['/where/PJSIP/101?ringing=maybe', '/where/%', '/db/%']) expect(await ask(path, token), path).toEqual([400, ''])
+  expect(await ask('/where', token)).toEqual([404, ''])
+  expect(await ask('/api/v1/where/PJSIP/101', 'wrong')).toEqual([401, expect.stringContaining('give the token')])
 })
 
 test('explain knows a mailbox by the name that mailboxes lists', async () => {

@@ -8,6 +8,9 @@ import { contactOf, hangUpAll, Phone } from './phone.ts'
 import { notifyMailbox, plain } from './plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from './server.ts'
 
+/** The name of the second server. */
+const second = 'pbx-2.example.com'
+
 const dialplan = [
   example('asterisk.md', 'OTHER_SERVERS').replace('(done),', '(done),UserEvent(Voicemail)\n same => n,'),
   example('asterisk.md', 'MWI:'),
@@ -32,8 +35,8 @@ const site = (registered: readonly number[], others: readonly number[], trunks: 
       ...others.map((number) => endpoint(number, 'users')),
       trunks,
     ].join(''),
-    'extensions.conf': dialplan,
-    'queues.conf': queues,
+    'extensions.conf': dialplan.replace('pbx2', second),
+    'queues.conf': queues.replace('pbx2', second),
   },
 })
 
@@ -45,7 +48,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with the dialplan o
 
   const hangUp = (): Promise<void> => hangUpAll([a, b], [caller, callee, agent, colleague])
   const where = (phone: number): Promise<string> => a.manager.get(`CURL(http://127.0.0.1:8090/where/PJSIP/${phone})`)
-  const isConnected = (): Promise<void> => until(async () => (await where(101)) === 'pbx2')
+  const isConnected = (): Promise<void> => until(async () => (await where(101)) === second)
   const rings = async (from: Phone, number: string, phone: Phone): Promise<void> => {
     void from.dial(number)
     await until(() => phone.isRinging, 20_000)
@@ -54,10 +57,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with the dialplan o
 
   beforeAll(async () => {
     ;[a, b] = (await startPbxServers(life, [
-      site([100], [101, 104], trunk('pbx2', '10.77.0.2'), example('asterisk.md', 'member =>')),
+      site([100], [101, 104], trunk(second, '10.77.0.2'), example('asterisk.md', 'member =>')),
       site([101, 102, 103, 99_101], [100, 104], trunk('pbx1', '10.77.0.1'), '[support]\nmember => PJSIP/102\n'),
     ])) as [PbxServer, PbxServer]
     for (const server of [a, b]) await server.write('/etc/lampfield/lampfield.conf', '[general]\nhttp = 127.0.0.1:8090\n')
+    await b.run(`hostname ${second}`)
     await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
     ;[caller, callee, agent, colleague] = await Promise.all([
       Phone.plug(a, 100),
@@ -107,6 +111,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with the dialplan o
     await b.console('queue unpause member PJSIP/102 queue support')
     await until(() => agent.isRinging)
     await hangUp()
+    await shows(/Not in use/)
 
     await b.manager.action('Originate', { Channel: 'PJSIP/102', Application: 'Wait', Async: 'true' })
     await shows(/Ringing/)
@@ -129,6 +134,18 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with the dialplan o
     await rings(caller, '101', callee)
     await a.run('kill -CONT $(cat /run/lampfield.pid)')
     await isConnected()
+  })
+
+  test('a call arrives with a wrong token, and with the right one the node names the server', async () => {
+    const token = 'Xq3+/c29tZSB0b2tlbiBpbiBiYXNlNjQ='
+    const setGlobal = (Variable: string, Value: string): Promise<unknown> => a.manager.action('Setvar', { Variable, Value })
+    await a.run(`cd /etc/lampfield; echo '${token}' >token; chmod 600 token; sed -i '/^http =/a http_token_file = token' lampfield.conf`)
+    await a.run('kill -HUP $(cat /run/lampfield.pid)')
+    await until(async () => (await where(101)) !== second)
+    await rings(caller, '101', callee)
+    await setGlobal('LAMPFIELD_TOKEN', token)
+    await setGlobal('OTHER_SERVERS', 'pbx3')
+    await rings(caller, '101', callee)
   })
 
   test('--undo names a member that only Lampfield keeps valid', async () => {

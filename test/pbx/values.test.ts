@@ -11,17 +11,21 @@ import { startPbxServers, type Kind, type PbxServer } from './server.ts'
 const endpoint = (name: string | number, context: string, contact: string): string =>
   `[${name}]\ntype = endpoint\ncontext = ${context}\nallow = ulaw\naors = ${name}\n[${name}]\ntype = aor\ncontact = ${contact}\n`
 
-/** Server 1 has the desk 5001, and server 2 has 5002. */
+const names = ['pbx-berlin', 'köln.example.com']
+const desks = ['+4930123', '5002']
+const token = 'Xq3+/c29tZSB0b2tlbiBpbiBiYXNlNjQ='
+
 const office = (own: number, other: number): Kind => ({
   ...plain,
   files: {
     'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
     'pjsip.conf':
       '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n' +
-      endpoint(5000 + own, 'phones', contactOf(5000 + own)) +
-      endpoint(`pbx${other}`, 'desks', `sip:10.77.0.${other}`) +
-      `[pbx${other}]\ntype = identify\nendpoint = pbx${other}\nmatch = 10.77.0.${other}\n[global]\ntype = global\nendpoint_identifier_order = ip,username\n`,
-    'extensions.conf': example('values.md', '[desks]').replace('SERVER = pbx1', `SERVER = pbx${own}`),
+      endpoint(desks[own]!, 'phones', contactOf(5001 + own)) +
+      `[desk]\ntype = identify\nendpoint = ${desks[own]}\nmatch = 127.0.0.9\n` +
+      endpoint(names[other]!, 'desks', `sip:10.77.0.${other + 1}`) +
+      `[trunk]\ntype = identify\nendpoint = ${names[other]}\nmatch = 10.77.0.${other + 1}\n[global]\ntype = global\nendpoint_identifier_order = ip,username\n`,
+    'extensions.conf': example('values.md', '[desks]').replace('pbx1', names[own]!).replace('TOKEN =', `TOKEN = ${token}`),
   },
 })
 
@@ -30,8 +34,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
   let [a, b] = [] as unknown as [PbxServer, PbxServer]
 
   beforeAll(async () => {
-    ;[a, b] = (await startPbxServers(life, [office(1, 2), office(2, 1)])) as [PbxServer, PbxServer]
+    ;[a, b] = (await startPbxServers(life, [office(0, 1), office(1, 0)])) as [PbxServer, PbxServer]
     for (const server of [a, b]) await server.write('/etc/lampfield/lampfield.conf', example('values.md', 'http = '))
+    await b.run(`cd /etc/lampfield; echo '${token}' >token; chmod 600 token; echo 'http_token_file = token' >>lampfield.conf`)
     await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
   })
 
@@ -46,16 +51,16 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
       await dialled
     }
     expect(await first.dial('*11104')).toBe(200)
-    await knows(b, '5001@pbx1')
+    await knows(b, '+4930123@pbx-berlin')
     await rings(second, first)
     await rings(first, first)
     expect(await second.dial('*11104')).toBe(200)
-    await knows(a, '5002@pbx2')
+    await knows(a, '5002@köln.example.com')
     for (const server of [a, b]) await server.run('systemctl stop lampfield')
     expect(await first.dial('*11104')).toBe(503)
     await a.run('systemctl start lampfield')
-    await knows(a, '5002@pbx2')
-    await until(async () => (await a.manager.get('CURL(http://127.0.0.1:8090/db/desk/104)')) === '5002@pbx2')
+    await knows(a, '5002@köln.example.com')
+    await until(async () => (await a.manager.get('CURL(http://127.0.0.1:8090/db/desk/104)')) === '5002@köln.example.com')
     await rings(first, second)
     await b.run('systemctl start lampfield')
     expect(await first.dial('*12104')).toBe(200)
