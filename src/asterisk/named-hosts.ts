@@ -1,13 +1,25 @@
 /** UDP between hosts that are known by name, such as containers. Their addresses change, and the rest of the bridge sees only the names. */
 import { lookup } from 'node:dns/promises'
-import { isIP } from 'node:net'
+import { BlockList, isIP } from 'node:net'
+import { networkInterfaces } from 'node:os'
 import type { Cancel, Clock } from '../cluster/environment.ts'
-import type { Udp } from './machine.ts'
+import type { Udp, UdpSocket } from './machine.ts'
 
 /** A container that is replaced has another address within seconds. */
 const lookupMs = 2000
 
 const addressOf = async (host: string): Promise<string> => (isIP(host) > 0 ? host : (await lookup(host, 4)).address)
+
+/** The address of this host on the network of the peer. Docker resolves the own name to that on the first network, which can be another one. */
+function addressTowards(peer: string, named: string): string {
+  const cards = Object.values(networkInterfaces()).flatMap((infos = []) => infos.filter(({ family }) => family === 'IPv4'))
+  const near = cards.flatMap(({ address, cidr }) => {
+    const network = new BlockList()
+    network.addSubnet(address, Number(cidr?.split('/')[1] ?? 32))
+    return network.check(peer) ? [address] : []
+  })
+  return near.includes(named) || near.includes(peer) || peer.startsWith('127.') ? named : (near[0] ?? named)
+}
 
 /** `peer` is the host of Asterisk. It need not exist yet. */
 export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
@@ -19,16 +31,23 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
   }
   return {
     async bind({ host: own, port }, receive, failed) {
-      ownAddress = await addressOf(own)
-      const socket = await udp.bind(
-        { host: ownAddress, port },
-        (data, from) => receive(data, from.host === peerAddress ? { ...from, host: peer } : from),
-        failed,
-      )
+      const bind = (host: string): Promise<UdpSocket> =>
+        udp.bind({ host, port }, (data, from) => receive(data, from.host === peerAddress ? { ...from, host: peer } : from), failed)
+      const named = (ownAddress = await addressOf(own))
+      let socket = await bind(named)
       let isOpen = true
       let cancel: Cancel = () => {}
+      const moveTo = async (host: string): Promise<void> => {
+        const next = await bind(host)
+        if (!isOpen) return next.close()
+        socket.close()
+        socket = next
+        ownAddress = host
+      }
       const follow = async (): Promise<void> => {
         await refresh()
+        const wanted = isIP(own) > 0 || peerAddress === undefined ? ownAddress : addressTowards(peerAddress, named)
+        if (wanted !== ownAddress) await moveTo(wanted).catch(failed)
         if (isOpen && isIP(peer) === 0) cancel = clock.after(lookupMs, () => void follow())
       }
       await follow()

@@ -33,8 +33,11 @@ spec:
           image: asterisk
           volumeMounts:
             - { name: pjsip, mountPath: /etc/asterisk/lampfield, readOnly: true }
+      # A sidecar starts before Asterisk, and stops after it.
+      initContainers:
         - name: lampfield
           image: lampfield
+          restartPolicy: Always
           args: [start, --no-mdns, --peer, lampfield]
           env:
             - { name: LAMPFIELD_KEY_FILE, value: /run/secrets/lampfield/cluster.key }
@@ -50,13 +53,12 @@ spec:
           volumeMounts:
             - { name: secret, mountPath: /run/secrets/lampfield, readOnly: true }
             - { name: data, mountPath: /var/lib/lampfield }
-          readinessProbe:
+          # There is no readiness or liveness probe, because a failure of either would take Asterisk out of its service.
+          startupProbe:
             httpGet: { path: /readyz, port: 8090 }
             periodSeconds: 1
-          livenessProbe:
-            httpGet: { path: /healthz, port: 8090 }
-            initialDelaySeconds: 30
             timeoutSeconds: 5
+            failureThreshold: 120
       volumes:
         - name: secret
           # 0440

@@ -67,8 +67,10 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
 
   test('rolling updates of kubernetes.yaml lose nothing, and leave no server dead', { timeout: 300_000 + updates * 120_000 }, async (t) => {
     const [service, deployment] = parseAllDocuments(read('src/packaging/kubernetes.yaml')).map((document) => document.toJS())
-    const { containers, volumes, securityContext } = deployment.spec.template.spec
-    const [asterisk, sidecar] = containers
+    const { containers, initContainers, volumes, securityContext } = deployment.spec.template.spec
+    const [[asterisk], [sidecar]] = [containers, initContainers]
+    // So it stops after Asterisk, and no stall makes the pod unready.
+    expect([sidecar.restartPolicy, sidecar.readinessProbe, sidecar.livenessProbe]).toEqual(['Always', undefined, undefined])
     expect(service.spec).toMatchObject({
       clusterIP: 'None',
       publishNotReadyAddresses: true,
@@ -102,15 +104,14 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
         const ask = `exec 3<>/dev/tcp/${container.address}/${port}; printf "GET ${path} HTTP/1.0\\r\\n\\r\\n" >&3; head -1 <&3`
         return (await container.system.run(`bash -c '${ask}' || true`)).includes(' 200 ')
       }
-      const started = container.system.startAsterisk()
-      await until(() => probe(sidecar.readinessProbe))
-      return { ...container, ...node, started, probe }
+      await until(() => probe(sidecar.startupProbe))
+      await container.system.startAsterisk()
+      return { ...container, ...node }
     }
 
     const pods: Awaited<ReturnType<typeof startPod>>[] = []
     while (pods.length < deployment.spec.replicas) pods.push(await startPod())
     for (const pod of pods) await expect.poll(() => pod.exec('check --others 2')).toMatch(/all agree$/)
-    expect(await pods[0]!.probe(sidecar.livenessProbe)).toBe(true)
     await pods[0]!.system.console('devstate change Custom:night INUSE')
     await expect.poll(() => pods[1]!.exec('get Custom:night')).toBe('INUSE')
     await pods[1]!.exec('mwi set 100@default 2 1')
@@ -118,8 +119,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
     for (let update = 1; update <= updates; update += 1) {
       for (const old of pods.slice()) {
         pods.push(await startPod())
+        await old.system.killAsterisk()
         await old.terminate()
-        await old.started
         await old.remove()
         pods.shift()
       }
@@ -128,19 +129,20 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
           'INUSE',
           '2 new, 1 old',
         ])
-        await pod.started
         await expect.poll(() => pod.system.device('Custom:night')).toBe('INUSE')
         await expect.poll(() => pod.exec('check --others 2'), { message: `update ${update}` }).toMatch(/all agree$/)
       }
     }
   })
 
-  test('Asterisk in another container is known by name, also after either one is replaced', async (t) => {
+  test('Asterisk in another container is known by name to a node on two networks, also after either one is replaced', async (t) => {
     const network = new ContainerNetwork(t, 2)
     const conf = blocksOf('src/manual/containers.md').find(({ text }) => text.includes('sip_listen'))!.text
     const startNode = async () => {
       const container = await network.create('lampfield', pbx(''), false)
       await container.system.write('/etc/lampfield/lampfield.conf', conf)
+      // Docker resolves the own name of a container to its address on the first network.
+      await container.system.run('ip address add 172.30.0.2/24 dev lo; echo 172.30.0.2 lampfield >>/etc/hosts')
       await makeVolume(container)
       return { ...container, ...startProcess(container, { args: ['start', '--no-mdns'], env: {} }) }
     }
