@@ -64,7 +64,7 @@ test('asterisk setup connects Asterisk with its node, can run again, and --undo 
   expect(await setUp('--yes')).toMatchObject({ code: 0, out: expect.stringContaining('Asterisk is connected.') })
   await until(async () => (await cli(['get', 'PJSIP/100', '--data-dir', at('data')])).out === 'INUSE\n')
   const after = files()
-  expect(after['pjsip.conf']).toBe(`${before['pjsip.conf']}#include pjsip_lampfield.conf\n`)
+  expect(after['pjsip.conf']).toBe(`${before['pjsip.conf']}#tryinclude pjsip_lampfield.conf\n`)
   expect(await setUp()).toMatchObject({ code: 0 })
   expect(files()).toEqual(after)
 
@@ -78,7 +78,7 @@ test('asterisk setup changes nothing without a yes', async () => {
   for (const answer of ['n\n', '']) {
     expect(await setup([], answer)).toMatchObject({
       code: 1,
-      out: expect.stringMatching(/pjsip\.conf: add "#include[^]*\[y\/n\] Nothing was changed/),
+      out: expect.stringMatching(/pjsip\.conf: add "#tryinclude[^]*\[y\/n\] Nothing was changed/),
     })
     expect(files()).toEqual(before)
   }
@@ -86,7 +86,7 @@ test('asterisk setup changes nothing without a yes', async () => {
 
 test('FreePBX writes pjsip.conf itself, so the line goes into pjsip_custom.conf', async () => {
   const { setup } = makeSite('#include pjsip_custom.conf\n[local]\ntype=transport\n')
-  expect((await setup([], 'n\n')).out).toContain('pjsip_custom.conf: add "#include')
+  expect((await setup([], 'n\n')).out).toContain('pjsip_custom.conf: add "#tryinclude')
 })
 
 test('an Asterisk without UDP is set right in the web page of FreePBX', async () => {

@@ -16,12 +16,13 @@ const berlin: FreepbxOptions = {
   sister: '10.77.0.2',
   routes: { _2XX: [3] },
 }
-/** It reaches 10X by the trunk and, if that fails, by the carrier; 11X by the carrier alone; 12X by IAX2. */
+/** It reaches 10X by the trunk and, if that fails, by the carrier; 11X by the carrier alone, also on congestion; 12X by IAX2. */
 const paris: FreepbxOptions = {
   extensions: [200, 201],
   phones: [200, 201, 49],
   sister: '10.77.0.1',
   routes: { _10X: [3, 1], _11X: [1], _12X: [4] },
+  congested: { _10X: 1, _11X: 1 },
   hasBadNumber: false,
 }
 
@@ -99,13 +100,23 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
     await expect.poll(() => phone(49).calls).toEqual(['110'])
   })
 
-  test('the voicemail key lights for a mailbox of any server, and can be pressed', async () => {
+  test('the voicemail key lights for a mailbox of any server, and opens it on its own server', async () => {
     const lamps = [await phone(200).watch('*98102'), await phone(100).watch('*98102')]
     await a.run(notifyMailbox(1, 0, ['102-default', '102-device']))
     await expect.poll(() => lamps.map((lamp) => lamp())).toEqual(['confirmed', 'confirmed'])
     await a.run(notifyMailbox(0, 1, ['102-default', '102-device']))
     await expect.poll(() => lamps.map((lamp) => lamp())).toEqual(['terminated', 'terminated'])
-    expect(await phone(100).dial('*98102')).toBe(200)
+    expect([await phone(100).dial('*98102'), await phone(200).dial('*98102')]).toEqual([200, 404])
+  })
+
+  test('the setup says where pickup cannot work', async () => {
+    const setUpWith = async (change: string): Promise<string> => {
+      await a.run(`cd /etc/asterisk; cp extensions_additional.conf /root/; sed -i '${change}' extensions_additional.conf`)
+      return a.run('lampfield asterisk setup; cat /root/extensions_additional.conf >/etc/asterisk/extensions_additional.conf')
+    }
+    expect(await setUpWith('/^OUT_[34]/d')).toContain('note: Pickup with ** reaches no other server')
+    expect(await setUpWith('s/(3,${EXTEN})/(3,${EXTEN:1})/')).toMatch(/note: Pickup .* the trunk sister have one/)
+    expect(await a.run('lampfield asterisk setup')).not.toContain('Pickup')
   })
 
   test('a login lights no lamp on the other server', async () => {

@@ -190,6 +190,15 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
   })
 
+  test('after the restore of a backup, which lacks the files of the setup, Asterisk reads all lines of the administrator', async () => {
+    const custom = '/etc/asterisk/extensions_custom.conf'
+    await a!.run(`printf '[office]\\nexten => 1,1,Answer()\\n' >>${custom}; rm /etc/asterisk/*_lampfield.conf`)
+    await a!.console('dialplan reload')
+    expect(await a!.run('asterisk -rx "dialplan show office"')).toContain('Answer()')
+    await a!.run(`sed -i '/office/,$d' ${custom}; lampfield asterisk setup --yes`)
+    await shows(a!, '200', 'Idle')
+  })
+
   test('--undo removes all of it', async () => {
     await a!.run("sed -i '/reducers/,$d' /etc/lampfield/lampfield.conf; echo >/etc/asterisk/queues_post_custom.conf -n")
     expect(await a!.run('lampfield asterisk setup --undo')).toContain('not connected any more')

@@ -15,6 +15,8 @@ export interface FreepbxOptions {
   readonly sister?: string
   /** Outbound routes that dial, with the numbers of their trunks: `{ _2XX: [3, 1] }`. */
   readonly routes?: Readonly<Record<string, readonly number[]>>
+  /** The trunk that a route has as its destination on congestion: `{ _2XX: 1 }`. */
+  readonly congested?: Readonly<Record<string, number>>
   /** The setting "Use bad-number Context". */
   readonly hasBadNumber?: boolean
 }
@@ -97,6 +99,7 @@ export function generatedFiles(options: FreepbxOptions): Record<string, string> 
     devices = {},
     sister = '192.0.2.1',
     routes = {},
+    congested = {},
     hasBadNumber = true,
   } = options
   const each = (text: (extension: number) => string): string => extensions.map(text).join('')
@@ -105,7 +108,7 @@ export function generatedFiles(options: FreepbxOptions): Record<string, string> 
   const endpoint = (name: string | number, uri: string): string =>
     `[${name}]\ntype=endpoint\naors=${name}\ncontext=from-internal\nallow=ulaw\ndirect_media=no\n[${name}]\ntype=aor\ncontact=${uri}\n`
   const outbound = ([pattern, trunks]: readonly [string, readonly number[]]): string =>
-    `exten => ${pattern},1,NoOp()\n${trunks.map((trunk) => ` same => n,Gosub(dialout-trunk,s,1(${trunk},\${EXTEN}))\n`).join('')} same => n,Congestion(1)\n`
+    `exten => ${pattern},1,NoOp()\n${trunks.map((trunk) => ` same => n,Gosub(dialout-trunk,s,1(${trunk},\${EXTEN}))\n`).join('')} same => n,${pattern in congested ? `Goto(ext-trunk,${congested[pattern]},1)` : 'Congestion(1)'}\n`
   return {
     'modules.conf': '[modules]\nautoload=yes\nnoload=app_voicemail.so\nnoload=chan_sip.so\n',
 
@@ -213,8 +216,7 @@ exten => _**.,1,Set(AMPUSER=\${CALLERID(num)})
 
 [app-dialvm]
 include => app-dialvm-custom
-exten => _*98.,1,Answer()
- same => n,Wait(5)
+${each((extension) => `exten => *98${extension},1,Answer()\n same => n,Wait(5)\n`)}
 exten => _*98X.,hint,MWI:\${EXTEN:3}@\${DB(AMPUSER/\${EXTEN:3}/voicemail)}
 
 [ext-queues]
@@ -229,6 +231,12 @@ exten => *46,1,Set(member=Local/\${CALLERID(num)}@from-queue/n)
 exten => s,1,GotoIf($["\${OUTDISABLE_\${ARG1}}" = "on"]?next)
  same => n,Dial(\${OUT_\${ARG1}}/\${OUTPREFIX_\${ARG1}}\${ARG2}\${OUT_\${ARG1}_SUFFIX},300)
  same => n(next),Return()
+
+[ext-trunk]
+exten => _X,1,GotoIf($["\${OUTMAXCHANS_\${EXTEN}}" = ""]?dial)
+ same => n,GotoIf($[\${GROUP_COUNT(OUT_\${EXTEN})} >= \${OUTMAXCHANS_\${EXTEN}}]?end)
+ same => n(dial),Dial(\${OUT_\${EXTEN}}/\${OUTPREFIX_\${EXTEN}}\${FROM_DID}\${OUT_\${EXTEN}_SUFFIX},300)
+ same => n(end),Hangup()
 
 [ext-meetme]
 include => ext-meetme-custom

@@ -97,7 +97,10 @@ exten => 104,1,ExecIf(\${DB_EXISTS(DND/104)}?Busy())
  same => n,Dial(PJSIP/\${IF(\${DB_EXISTS(CF/104)}?\${DB(CF/104)}:104)},20)
 `
   const numbers = [100, 101, 102, 104]
-  const kind = freepbx({ extensions: numbers, phones: numbers })
+  const kindWith = (sister: string): Kind => {
+    const kind = freepbx({ extensions: numbers, phones: numbers, sister })
+    return { ...kind, files: { ...kind.files, 'extensions_custom.conf': features } }
+  }
   let [a, b] = [] as unknown as [PbxServer, PbxServer]
   let before = ''
   const phones = new Map<PbxServer, Phone[]>()
@@ -134,10 +137,13 @@ exten => 104,1,ExecIf(\${DB_EXISTS(DND/104)}?Busy())
   }
 
   beforeAll(async () => {
-    const withFeatures = { ...kind, files: { ...kind.files, 'extensions_custom.conf': features } }
-    ;[a, b] = (await startPbxServers(life, [withFeatures, withFeatures])) as [PbxServer, PbxServer]
+    ;[a, b] = (await startPbxServers(life, [kindWith('10.77.0.2'), kindWith('10.77.0.1')])) as [PbxServer, PbxServer]
     for (const server of [a, b]) {
       await server.write('/etc/lampfield/lampfield.conf', example('pairs.md', 'follow = '))
+      for (const number of numbers) {
+        await server.console(`database put AMPUSER ${number}/device ${number === 104 ? '104&5104' : number}`)
+        await server.console(`database put DEVICE ${number}/dial PJSIP/${number}`)
+      }
       phones.set(server, await Promise.all(numbers.map((number) => Phone.plug(server, number))))
     }
   })
@@ -180,6 +186,19 @@ exten => 104,1,ExecIf(\${DB_EXISTS(DND/104)}?Busy())
     await leadsTo(104)
     await lamps('Custom:CF104', 'NOT_INUSE')
     expect(await a.run('lampfield explain CF/104')).toContain('pbx2 set it last')
+  })
+
+  test('** answers a call that rings for the same user on the other server, and does not go round', async () => {
+    const dialled = phone(a, 100).dial('101')
+    await lamps('PJSIP/101', 'RINGING')
+    expect([await phone(b, 102).dial('**101'), await dialled]).toEqual([200, 200])
+    await hangUpAll([a, b], phones.get(a)!)
+    await a.run('lampfield set PJSIP/99102 RINGING')
+    await lamps('PJSIP/99102', 'RINGING')
+    const from = b.manager.events.length
+    expect(await phone(b, 100).dial('**102')).toBeGreaterThan(400)
+    // The phone, and one call over each of the two trunks.
+    expect(b.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel')).toHaveLength(3)
   })
 
   test('neither a command nor a message without the password sets a forwarding', async () => {

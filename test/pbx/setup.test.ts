@@ -171,6 +171,13 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
     expect(await filesNow()).toBe(files)
   })
 
+  test('finds a wrong line also where the console shortens the names of the endpoint and of the log', async () => {
+    const endpoint = `${udp}[trunk-to-the-branch-office-in-frankfurt-am-main.sip.example.com]\ntype=endpoint\n`
+    await begin({ 'pjsip.conf': endpoint, 'logger.conf': '[logfiles]\nWarnings-and-errors.log => notice,warning,error\n' })
+    await write({ 'pjsip.conf': `${endpoint}direct_madia=no\n` })
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/gone after a restart[^]*direct_madia[^]*exit 1$/)
+  })
+
   test('names the lines that need a restart of Asterisk, and works with them', async () => {
     const anonymous = `${udp}[global]\ntype=global\nendpoint_identifier_order=username,anonymous,ip\n[anonymous]\ntype=endpoint\n`
     const files = { ...realtime(), 'sorcery.conf': '[res_pjsip_outbound_publish]\noutbound-publish=realtime,ps_publishes\n' }
@@ -191,7 +198,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   test('shows its plan, asks, and says when it must run again', async () => {
     await begin({ 'pjsip.conf': transport('udp', '10.77.0.1') + phones, 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
     const files = await filesNow()
-    expect(await attempt('lampfield asterisk setup --dry-run')).toMatch(/pjsip.conf: add "#include pjsip_lampfield.conf"[^]*exit 0$/)
+    expect(await attempt('lampfield asterisk setup --dry-run')).toMatch(/pjsip.conf: add "#tryinclude pjsip_lampfield.conf"[^]*exit 0$/)
     expect(await attempt('echo n | lampfield asterisk setup')).toMatch(/Nothing was changed.\nexit 1$/)
     expect(await filesNow()).toBe(files)
     expect(await attempt('yes | lampfield asterisk setup')).toMatch(/same voicemail storage[^]*lampfield invite\nexit 0$/)
@@ -251,7 +258,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
     const file = '/etc/asterisk/pjsip.conf'
     await server.run(`chown root: ${file}; chmod 644 ${file}; mount --bind ${file} ${file}`)
     t.onTestFinished(async () => void (await server.run(`umount ${file}`)))
-    await refuses(/pjsip.conf cannot be changed: it is mounted as a single file.* add "#(try)?include pjsip_lampfield.conf"/)
+    await refuses(/pjsip.conf cannot be changed: it is mounted as a single file.* add "#tryinclude pjsip_lampfield.conf"/)
     await server.run(`echo '#include pjsip_lampfield.conf' >>${file}; mount -o remount,bind,ro ${file}`)
     // Release 0.4.1 left the file open to all.
     for (const before of ['true', 'chmod 644 /etc/asterisk/pjsip_lampfield.conf']) {

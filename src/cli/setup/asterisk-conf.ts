@@ -14,6 +14,8 @@ export interface Place {
 export interface Variable {
   /** In lower case. */
   readonly name: string
+  /** The name as it is written. */
+  readonly written: string
   readonly value: string
   readonly place: Place
 }
@@ -110,7 +112,7 @@ export function readAsteriskConf(draft: Draft, directory: string, name: string):
       else if (verb.toLowerCase() === 'exec') isComplete = false
       else if (text.startsWith('[')) faults.push(`${placeText(place)} lacks the "]" after the name of the section: add it.`)
       else if (key !== undefined && section !== undefined) {
-        section.variables.push({ name: key.toLowerCase(), value, place })
+        section.variables.push({ name: key.toLowerCase(), written: key, value, place })
         section.end = place
       } else if (key !== undefined && isComplete) faults.push(`${placeText(place)} belongs to no section: write the section above it.`)
     }

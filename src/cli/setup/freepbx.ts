@@ -4,7 +4,8 @@ import { switchDialplan } from '../../asterisk/switch-table.ts'
 import { pauseDevice, userDevice, usualDevices } from '../../asterisk/users.ts'
 import { parseHint } from '../../model/hint.ts'
 import { ownHeader } from './marks.ts'
-import { asterisk, extensionsOf, type Extension } from './running.ts'
+import { planPickup } from './pickup.ts'
+import { asterisk, extensionsOf, featureOf, type Extension } from './running.ts'
 import type { Site } from './site.ts'
 
 export const firewallRemedy =
@@ -19,8 +20,8 @@ const devicesLocal = '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE)[0-9]|(park|confbridg
 /** Plans the dialplan. Returns settings for [asterisk] of lampfield.conf. */
 export async function planFreepbx(site: Site, settings: AsteriskSettings): Promise<(readonly [key: string, value: string])[]> {
   const { name } = settings
-  const [pickups, voicemails] = [await extensionsOf('app-pickup'), await extensionsOf('app-dialvm')]
-  const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup(name, pickups), switchDialplan(settings)]
+  const [pickup, voicemails] = [await planPickup(site, name), await extensionsOf('app-dialvm')]
+  const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup, switchDialplan(settings)]
   site.writePart('extensions.conf', ownHeader + dialplan.filter(Boolean).join('\n'), 'lamps, pickup and queue agents across servers')
   return [['devices_local', devicesLocal], ...(await unusualUsers()).map((user) => ['user', user] as const)]
 }
@@ -43,13 +44,6 @@ exten => _X.,hint,${devices}&${pauseDevice(number)}
 `
 }
 
-/** The feature code of a context, and its extension. Administrators can change the code. */
-function featureOf(extensions: readonly Extension[]): readonly [code: string, extension: Extension] | undefined {
-  const patterns = extensions.filter(({ name }) => /^_[\d*#]+X?\.$/.test(name)).sort((a, b) => a.name.length - b.name.length)
-  const extension = patterns.find(({ applications }) => applications.has(1))
-  return extension && [extension.name.replaceAll(/[_X.]/g, ''), extension]
-}
-
 /** FreePBX looks up the context of a mailbox, which only its own server knows. Each mailbox also has a name in the context device. */
 function voicemailKeys(name: string, extensions: readonly Extension[]): string {
   const [code = '*98'] = featureOf(extensions) ?? []
@@ -61,50 +55,6 @@ include => ${name}-voicemail
 
 [${name}-voicemail]
 exten => _${code}X.,hint,MWI:\${EXTEN:${code.length}}@device
-`
-}
-
-/**
- * Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own server is the same as before. The call then takes
- * the route to the number. Variables of its channel hide those of FreePBX: they put the code before the number, or skip a trunk.
- */
-function pickup(name: string, extensions: readonly Extension[]): string {
-  const [code, extension] = featureOf(extensions) ?? []
-  const [last] = [...(extension?.applications ?? [])].findLast(([, application]) => application === 'Pickup') ?? []
-  if (code === undefined || last === undefined) return ''
-  return `; Picks up a call that rings on another server.
-[app-pickup]
-exten => _${code}X.,${last + 1},Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)
-
-[${name}-pickup]
-exten => _X!,1,GotoIf(\${DB_EXISTS(AMPUSER/\${EXTEN}/device)}?end)
- same => n,GotoIf($["\${EXTENSION_STATE(\${EXTEN}@${name}-lamps):0:4}" != "RING"]?end)
- same => n,GotoIf(\${DIALPLAN_EXISTS(outbound-allroutes,\${EXTEN},1)}?:end)
- same => n,Gosub(trunks,1)
- same => n,GotoIf(\${GOSUB_RETVAL}?outbound-allroutes,\${EXTEN},1)
- same => n(end),Hangup()
-
-; Only a trunk with the context from-internal leads to a server of the company. All others are skipped. Returns whether there is one.
-; FreePBX numbers its trunks from 1, with gaps where some were deleted.
-exten => trunks,1,Set(LOCAL(found)=0)
- same => n,Set(LOCAL(trunk)=0)
- same => n,Set(LOCAL(last)=50)
- same => n(next),ExecIf($[\${INC(trunk)} > \${last}]?Return(\${found}))
- same => n,GotoIf(\${ISNULL(\${OUT_\${trunk}})}?next)
- same => n,Set(last=$[\${trunk} + 50])
- same => n,Set(GOSUB_RETVAL=)
- same => n,GosubIf($["\${OUT_\${trunk}:0:5}" = "PJSIP"]?pjsip,1(\${OUT_\${trunk}_SUFFIX:1}))
- same => n,GosubIf($["\${OUT_\${trunk}:0:5}" = "IAX2/"]?iax2,1(\${OUT_\${trunk}:5}))
- same => n,GosubIf($["\${OUT_\${trunk}:0:4}" = "SIP/"]?sip,1(\${OUT_\${trunk}:4}))
- same => n,GotoIf($["\${GOSUB_RETVAL}" = "from-internal"]?inside)
- same => n,Set(OUTDISABLE_\${trunk}=on)
- same => n,Goto(next)
- same => n(inside),Set(OUTPREFIX_\${trunk}=${code})
- same => n,Set(found=1)
- same => n,Goto(next)
-exten => pjsip,1,Return(\${PJSIP_ENDPOINT(\${ARG1},context)})
-exten => iax2,1,Return(\${IAXPEER(\${ARG1},context)})
-exten => sip,1,Return(\${SIPPEER(\${ARG1},context)})
 `
 }
 

@@ -1,15 +1,14 @@
 /** The Asterisk that runs on this machine, asked through its console. */
 import { spawn } from 'node:child_process'
-import { closeSync, lstatSync, openSync, readSync, statSync } from 'node:fs'
+import { lstatSync, statSync } from 'node:fs'
 import { stripVTControlCharacters } from 'node:util'
 import type { Address } from '../../asterisk/settings.ts'
 import { LampfieldError } from '../../model/error.ts'
 
 /** A reload with thousands of phones ends within this time. */
 const answerMaxMs = 30_000
-/** So much of the end of a log is searched, and so many lines are quoted. */
-const logMaxBytes = 1_000_000
-const quotesMax = 3
+/** The console cuts off the name of an endpoint here. */
+const nameMaxBytes = 52
 
 export interface Transport extends Address {
   readonly name: string
@@ -29,6 +28,7 @@ export interface Survey {
   /** The directory of its configuration. */
   readonly directory: string
   readonly moduleDirectory: string
+  readonly logDirectory: string
   /** The user and group that it runs as. */
   readonly user: { readonly uid: number; readonly gid: number }
   readonly hasEntityId: boolean
@@ -95,6 +95,7 @@ export async function survey(firstMaxMs?: number): Promise<Survey> {
     directory,
     user: { uid, gid },
     moduleDirectory: setting('Module directory') ?? '/usr/lib/asterisk/modules',
+    logDirectory: setting('Log directory') ?? '/var/log/asterisk',
     hasEntityId: setting('Entity ID') !== '00:00:00:00:00:00',
     modules: new Set(modules.flat()),
     transports: transports.map(([name = '', protocol = '', host = '', port]) => ({ name, protocol, host, port: Number(port) })),
@@ -109,7 +110,10 @@ export async function survey(firstMaxMs?: number): Promise<Survey> {
 }
 
 /** The name of an endpoint as `Survey` has it. */
-export const shownName = (endpoint: string): string => endpoint.split('/')[0]!.slice(0, 52).trim()
+export const shownName = (endpoint: string): string => endpoint.split('/')[0]!.slice(0, nameMaxBytes).trim()
+
+/** Whether the true name can be longer than this one. */
+export const isCut = (shown: string): boolean => shown.length === nameMaxBytes
 
 /** An extension of the dialplan. */
 export interface Extension {
@@ -129,28 +133,9 @@ export async function extensionsOf(context: string): Promise<Extension[]> {
   }))
 }
 
-/** Begins to follow Asterisk's logs, `backBytes` before their end. The result quotes the last complaints that contain one of some words. */
-export async function followLogs(backBytes: number): Promise<(words: readonly string[]) => string[]> {
-  const sizeOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.size ?? 0
-  const files = (await asterisk('logger show channels')).match(/^\/\S+(?= +File)/gm) ?? []
-  const begins = files.map((file) => Math.max(0, sizeOf(file) - backBytes))
-  return (words) => {
-    const lines = files.flatMap((file, index) => readPart(file, begins[index]!, sizeOf(file)).split('\n'))
-    const complaints = lines.flatMap((line) => /\b(?:NOTICE|WARNING|ERROR)\[\S* (.*)/.exec(line)?.slice(1) ?? [])
-    const telling = complaints.filter((text) => words.some((word) => text.includes(word)))
-    // Each request has another Call-ID.
-    return [...new Set(telling.map((text) => `Asterisk logs: ${text.replace(/ \(callid: [^)]*\)/, '')}`))].slice(-quotesMax)
-  }
-}
-
-function readPart(file: string, begin: number, end: number): string {
-  if (end <= begin) return ''
-  const bytes = Buffer.alloc(Math.min(end - begin, logMaxBytes))
-  const descriptor = openSync(file, 'r')
-  try {
-    readSync(descriptor, bytes, 0, bytes.length, end - bytes.length)
-  } finally {
-    closeSync(descriptor)
-  }
-  return bytes.toString()
+/** The feature code of a context of FreePBX, and its extension. Administrators can change the code. */
+export function featureOf(extensions: readonly Extension[]): readonly [code: string, extension: Extension] | undefined {
+  const patterns = extensions.filter(({ name }) => /^_[\d*#]+X?\.$/.test(name)).sort((a, b) => a.name.length - b.name.length)
+  const extension = patterns.find(({ applications }) => applications.has(1))
+  return extension && [extension.name.replaceAll(/[_X.]/g, ''), extension]
 }

@@ -50,6 +50,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
 
   if (!succeeded(await new Transaction(plan.site, client, stdout).connect(plan), stdout)) return false
   await reportOthers(client, stdout, site.isFreepbx)
+  for (const note of plan.site.notes) stdout.write(`note: ${note}\n`)
   if (plan.needsStorage && plan.settings.mailboxStorage !== 'shared') {
     stdout.write(
       'note: Asterisk polls its mailboxes. If all servers read the same voicemail storage, change mailbox_storage to shared in ' +

@@ -2,6 +2,7 @@
 import { statSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { placeText, readAsteriskConf, type AsteriskConf, type Place, type Section } from './asterisk-conf.ts'
+import { refusalOf } from '../files/disk.ts'
 import { Draft, inUtf8 } from '../files/draft.ts'
 import { appended, madeLine, marked, switchedOff, unmarked } from './marks.ts'
 import type { Survey } from './running.ts'
@@ -23,6 +24,8 @@ export class Site {
   readonly obstacles: string[] = []
   /** What may keep states from flowing. It is told if they do not flow. */
   readonly suspects: string[] = []
+  /** What will not work, although states flow. */
+  readonly notes: string[] = []
   /** The user who can change the configuration, and with an `#include` name any file of this machine. */
   readonly #owner: number | undefined
 
@@ -58,11 +61,11 @@ export class Site {
     const readings = (): number => this.conf(including).files.filter((file) => file === part).length
     this.draft.write(part, inUtf8(text), reason, hasPassword ? { secret: { ...this.running.user, mode: 0o600 } } : {})
     if (readings() > 1) this.#removeInclude(including)
-    if (readings() > 0) return
+    if (readings() > 0) return this.#tolerateLoss(including)
     // FreePBX writes pjsip.conf and extensions.conf itself, and leaves a file of each to administrators.
     const custom = this.at(including.replace('.conf', '_custom.conf'))
     const file = this.conf(including).files.includes(custom) ? custom : this.at(including)
-    const line = `#include ${parts[including]}`
+    const line = `#tryinclude ${parts[including]}`
     if (this.draft.read(file) === undefined) this.draft.write(file, `${madeLine}\n`, `add "${line}"`)
     this.#edit(file, `add "${line}"`, (lines) => appended(lines, line))
     if (readings() === 0) this.obstacles.push(`${file} ends inside a comment that begins with ";--": end it with "--;".`)
@@ -107,6 +110,19 @@ export class Site {
 
   #namerOf(file: string): number | undefined {
     return file.startsWith(this.at('/')) ? undefined : this.#owner
+  }
+
+  /** Asterisk stops reading at an `#include` whose file is missing, as after the restore of a backup. Earlier releases wrote such a line. */
+  #tolerateLoss(including: Including): void {
+    const [old, line] = [`#include ${parts[including]}`, `#tryinclude ${parts[including]}`]
+    for (const file of this.conf(including).files) {
+      const content = this.draft.read(file)
+      if (content?.includes(old) !== true || !this.canEdit(file)) continue
+      if (refusalOf({ file, before: content, after: content, namedBy: this.#namerOf(file) }) !== undefined) continue
+      this.#edit(file, `change "${old}" to "${line}"`, (lines) =>
+        lines.map((each) => (each.trim() === old ? each.replace(old, line) : each)),
+      )
+    }
   }
 
   #removeInclude(including: Including): void {

@@ -3,9 +3,10 @@ import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client.ts'
 import { LampfieldError } from '../../model/error.ts'
 import type { Flags } from '../configuration.ts'
+import { followLogs } from './logs.ts'
 import { NodeConf } from './node-conf.ts'
 import { makePlan } from './plan.ts'
-import { followLogs, survey } from './running.ts'
+import { survey } from './running.ts'
 
 /** The node already says so if Asterisk hangs. */
 const consoleMaxMs = 5000
@@ -40,7 +41,7 @@ async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: Nod
     if (site.obstacles.length > 0) return site.obstacles
     if (steps.length > 0) return [again]
     if (status?.link !== 'refused') return []
-    const quote = await followLogs(recentBytes)
+    const quote = await followLogs(site, recentBytes)
     return [...quote([node.settings.sipListen.host]), ...site.suspects]
   } catch (error) {
     if (error instanceof LampfieldError || (error as NodeJS.ErrnoException).code === 'EACCES') return []

@@ -7,8 +7,9 @@ import type { ControlClient } from '../../control/client.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { Draft } from '../files/draft.ts'
 import type { Output } from '../terminal.ts'
+import { followLogs } from './logs.ts'
 import type { Plan } from './plan.ts'
-import { asterisk, execute, followLogs, shownName, survey } from './running.ts'
+import { asterisk, execute, isCut, shownName, survey } from './running.ts'
 import type { Site } from './site.ts'
 
 /** A restarted node and a reloaded Asterisk know each other within some seconds. */
@@ -40,7 +41,7 @@ export class Transaction {
   /** Connects Asterisk with its node. Resolves with the causes of a failure, after it has restored everything. */
   async connect(plan: Plan): Promise<string[]> {
     const { host } = plan.settings.sipListen
-    const quote = await followLogs(0)
+    const quote = await followLogs(this.#site, 0)
     const held = (await this.#status().catch(() => undefined))?.sipListen
     return this.#guarded(async () => {
       // The node can hold a port that a transport of Asterisk waits for.
@@ -55,7 +56,9 @@ export class Transaction {
         causes = await this.#waitForStates(plan)
       }
       // Asterisk keeps an endpoint whose section has a wrong line, but only until it ends.
-      const retained = quote(this.#site.running.endpoints.map((name) => `object of type 'endpoint' with id '${name}' from`))
+      const retained = quote(
+        this.#site.running.endpoints.map((name) => `object of type 'endpoint' with id '${name}${isCut(name) ? '' : "' from"}`),
+      )
       if (retained.length > 0)
         return ['An endpoint would be gone after a restart of Asterisk: correct its section.', ...retained, ...quote(['at line'])]
       if (causes.length === 0) return []
