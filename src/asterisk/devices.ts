@@ -22,6 +22,12 @@ const withdrawMaxMs = 10_000
 /** A state that has no effect: Asterisk asks the device itself, as if it had never been told of it. INVALID would be kept. */
 const none = 'UNKNOWN'
 
+/**
+ * From 20.21, 22.11 and 23.5 on, a hint takes UNKNOWN for idle and does not ask the device. So the phone of another server is withdrawn as INVALID,
+ * which its driver would answer too. Any state that this Asterisk has for the same name outranks it.
+ */
+const phone = /^(PJSIP|SIP|IAX2)\//i
+
 /** Asterisk makes such a device for each call and never withdraws it. When the call is over, no phone can show the device any more. */
 const ofOneCall = /^(AudioSocket|MulticastRTP|UnicastRTP)\//i
 
@@ -258,11 +264,12 @@ export class Devices implements Exchange {
 
   /** Tells Asterisk the state of one server. */
   #tell(entity: EntityId, device: string, state: DeviceState): void {
-    const { told, link } = this.#options
+    const { node, told, link } = this.#options
     if (!link.publisher.isOpen || this.#options.entity() === undefined) return
     const name = `${entity} ${device}`
     if (state !== none) told.set(name)
-    this.#send(entity, device, state, state === none ? () => told.delete(name) : undefined)
+    if (state !== none) return this.#send(entity, device, state)
+    this.#send(entity, device, phone.test(device) && entity !== node.entity ? 'INVALID' : none, () => told.delete(name))
   }
 
   #send(entity: EntityId, device: string, state: DeviceState, delivered?: () => void): void {

@@ -121,10 +121,15 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with the dialplan o
     await during(1000, () => agent.calls.length === length)
   })
 
-  test('calls and queues reach the other server while either node is down, or hangs', async () => {
+  test('calls and queues reach the other server while either node is down or hangs, and its phones are unavailable', async () => {
+    // Only the other server has these phones.
+    const hint = async (): Promise<unknown> => (await a.manager.action('ExtensionState', { Exten: '103', Context: 'users' }))['StatusText']
+    await caller.watch('103')
+    await expect.poll(hint).toBe('Idle')
     for (const server of [a, b]) {
       await server.run('systemctl stop')
       await until(async () => (await a.device('PJSIP/102')) === 'INVALID')
+      await expect.poll(hint).toBe('Unavailable')
       await rings(caller, '101', callee)
       await rings(caller, '400', agent)
       await server.run('systemctl start')
