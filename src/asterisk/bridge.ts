@@ -77,7 +77,7 @@ export interface BridgeStatus {
   readonly problems: readonly string[]
 }
 
-type Problem = 'silent' | 'mute' | 'entity' | 'journal' | 'dialplan' | 'follow' | EventPackage
+type Problem = 'silent' | 'mute' | 'entity' | 'journal' | 'dialplan' | 'difference' | 'follow' | EventPackage
 
 /** Watches whether Asterisk is there, and passes its requests to the link of their event package. */
 export class Bridge {
@@ -139,13 +139,12 @@ export class Bridge {
         refused: (response) => this.#setProblem(event, response && this.#refusal(response)),
       })
     this.#links = { 'asterisk-devicestate': link('asterisk-devicestate'), 'asterisk-mwi': link('asterisk-mwi') }
-    const shared = { node, settings, clock, log, ...this.#journals }
-    const setProblem = (sentence: string | undefined): void => this.#setProblem('dialplan', sentence)
+    const shared = { node, settings, clock, log, isLatest: matcher(...latestDevices), ...this.#journals }
+    const setProblem = (problem: Problem, sentence: string | undefined): void => this.#setProblem(problem, sentence)
     this.#switches = new Switches({ ...shared, socket, link: this.#links['asterisk-devicestate'], setProblem })
     this.#devices = new Devices({
       ...shared,
       link: this.#links['asterisk-devicestate'],
-      isLatest: matcher(...latestDevices),
       entity: () => this.#tellingEntity,
       switches: this.#switches,
     })

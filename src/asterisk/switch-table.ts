@@ -9,8 +9,10 @@ import { addressText, type AsteriskSettings } from './settings.ts'
 export interface Switch {
   /** The key is this text and the number of the switch. */
   readonly key: string
-  /** The same for its lamps. The first one changes with the key. */
-  readonly lamps: readonly [string, ...string[]]
+  /** The same for its lamp. */
+  readonly lamp: string
+  /** Each phone of a user has a further lamp: this text and the number of the phone. */
+  readonly phoneLamp?: string
   /** The state of the lamps and the value of the key, in each position. An empty value deletes the key. */
   readonly on: { readonly lamp: DeviceState; readonly value: string | undefined }
   readonly off: { readonly lamp: DeviceState; readonly value: string }
@@ -18,17 +20,25 @@ export interface Switch {
 
 /** The value of a forwarding is its target, which the lamp does not tell. */
 export const switches = {
-  night: { key: 'DAYNIGHT/C', lamps: ['Custom:DAYNIGHT'], on: { lamp: 'INUSE', value: 'NIGHT' }, off: { lamp: 'NOT_INUSE', value: 'DAY' } },
-  dnd: { key: 'DND/', lamps: ['Custom:DND', 'Custom:DEVDND'], on: { lamp: 'BUSY', value: 'YES' }, off: { lamp: 'UNAVAILABLE', value: '' } },
+  night: { key: 'DAYNIGHT/C', lamp: 'Custom:DAYNIGHT', on: { lamp: 'INUSE', value: 'NIGHT' }, off: { lamp: 'NOT_INUSE', value: 'DAY' } },
+  dnd: {
+    key: 'DND/',
+    lamp: 'Custom:DND',
+    phoneLamp: 'Custom:DEVDND',
+    on: { lamp: 'BUSY', value: 'YES' },
+    off: { lamp: 'UNAVAILABLE', value: '' },
+  },
   forwarding: {
     key: forwardings,
-    lamps: ['Custom:CF', 'Custom:DEVCF'],
+    lamp: 'Custom:CF',
+    phoneLamp: 'Custom:DEVCF',
     on: { lamp: 'BUSY', value: undefined },
     off: { lamp: 'NOT_INUSE', value: '' },
   },
 } as const satisfies Record<string, Switch>
 
 export type SwitchKind = keyof typeof switches
+export type UserKind = Exclude<SwitchKind, 'night'>
 
 /** All that a value can contain. None of it has a meaning in an expression or in the arguments of an application. */
 const characters = '0-9a-zA-Z+*#'
@@ -43,32 +53,45 @@ export function numberIn(name: string, prefix: string): string | undefined {
 }
 
 /** The switches of users that these settings share. Every program on the server can send a message, so a forwarding needs credentials. */
-export const followedKinds = ({ follow = [], credentials }: AsteriskSettings): SwitchKind[] =>
+export const followedKinds = ({ follow = [], credentials }: AsteriskSettings): UserKind[] =>
   [...new Set(follow)].filter((kind) => kind !== 'forwarding' || credentials !== undefined)
 
 /** The context for messages of the node. A night switch has its number as the extension, and its mode as the body. */
 export function switchDialplan(settings: AsteriskSettings): string {
+  const entry = `${switches.night.key}\${EXTEN}`
   const night = `; FreePBX routes calls by this database. The node sends the mode of a day/night switch that all servers share.
 [${settings.name}-switch]
-exten => _[0-9],1,Set(DB(${switches.night.key}\${EXTEN})=\${FILTER(A-Z,\${MESSAGE(body)})})
+exten => _X!,1,Set(mode=\${FILTER(A-Z,\${MESSAGE(body)})})
+ same => n,GotoIf($["\${mode}" = "\${FILTER(A-Z,\${DB(${entry})})}"]?end)
+ same => n,Set(DB(${switches.night.key}\${FILTER(0-9,\${EXTEN})})=\${mode})
+ same => n(end),Hangup()
 `
   return [night, ...followedKinds(settings).map((kind) => userDialplan(kind, settings))].join('\n')
 }
 
-function userDialplan(kind: SwitchKind, { name, sipListen }: AsteriskSettings): string {
-  const { key, lamps, on, off } = switches[kind]
-  const [id, number, old, value] = [1, 2, 3, 4].map((field) => `\${CUT(fields,/,${field})}`)
+function userDialplan(kind: UserKind, { name, sipListen }: AsteriskSettings): string {
+  const { key, lamp, phoneLamp, on, off } = switches[kind]
+  const [id, number, old, value, light] = [1, 2, 3, 4, 5].map((field) => `\${CUT(fields,/,${field})}`)
   const entry = `${key}${number}`
-  const light = (state: DeviceState): string => lamps.map((lamp) => ` same => n,Set(DEVICE_STATE(${lamp}${number})=${state})`).join('\n')
-  return `; The body is ID/NUMBER/OLD/NEW. ${key}NUMBER becomes NEW if it still is OLD. The answer is ID/VALUE.
+  return `; The body is ID/NUMBER/OLD/NEW. ${key}NUMBER becomes NEW if it still is OLD, and the lamps follow. With /light at the end they
+; follow in any case. The answer is ID/VALUE.
 exten => ${kind},1,Set(fields=\${FILTER(${characters}/,\${MESSAGE(body)})})
- same => n,GotoIf($["${old}" = "${value}" | "${old}" != "\${FILTER(${characters},\${DB(${entry})})}"]?answer)
+ same => n,GotoIf($["${old}" = "${value}" | "${old}" != "\${FILTER(${characters},\${DB(${entry})})}"]?kept)
  same => n,GotoIf($["${value}" = ""]?off)
  same => n,Set(DB(${entry})=${value})
-${light(on.lamp)}
- same => n,Goto(answer)
+ same => n,Goto(light)
  same => n(off),Set(deleted=\${DB_DELETE(${entry})})
-${light(off.lamp)}
+ same => n,Goto(light)
+ same => n(kept),GotoIf($["${light}" != "light"]?answer)
+ same => n(light),Set(state=${off.lamp})
+ same => n,GotoIf($[\${LEN(\${DB(${entry})})} = 0]?user)
+ same => n,Set(state=${on.lamp})
+ same => n(user),Set(DEVICE_STATE(${lamp}${number})=\${state})
+ same => n,Set(phones=\${FILTER(0-9&,\${DB(AMPUSER/${number}/device)})})
+ same => n,GotoIf($["\${phones}" != ""]?phone)
+ same => n,Set(phones=${number})
+ same => n(phone),Set(DEVICE_STATE(${phoneLamp}\${SHIFT(phones,&)})=\${state})
+ same => n,GotoIf($["\${phones}" != ""]?phone)
  same => n(answer),Set(MESSAGE(body)=${id}/\${DB(${entry})})
  same => n,MessageSend(pjsip:${name}/sip:${name}@${addressText(sipListen)})
 `

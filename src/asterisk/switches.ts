@@ -1,12 +1,16 @@
 /**
  * Keeps the keys of Asterisk's database by which calls are routed equal on all servers: see the table in `switch-table.ts`. The cluster has a
  * night switch as its lamp, and the switch of a user as a text under the name of its key. A report of a user's lamp makes the node read the key.
+ *
+ * Lamp and key change in either order, and each can change alone. So the node compares them until they agree, and reads all keys in turn. The key
+ * decides, since calls follow it.
  */
 import { randomUUID } from 'node:crypto'
 import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
 import type { DeviceState } from '../model/device-state.ts'
 import { ClusterChannel } from './cluster-channel.ts'
+import { Differences } from './differences.ts'
 import type { Journal } from './journal.ts'
 import { retryMs, type Link } from './link.ts'
 import { Mirror } from './mirror.ts'
@@ -14,10 +18,15 @@ import { judge, timeOf, type LinkState, type Report } from './report.ts'
 import { addressText, type AsteriskSettings } from './settings.ts'
 import type { SipSocket } from './sip-socket.ts'
 import { authorize, headerOf, type SipHeaders } from './sip.ts'
-import { followedKinds, isSwitchValue, numberIn, switches, type SwitchKind } from './switch-table.ts'
+import { followedKinds, isSwitchValue, numberIn, switches, type SwitchKind, type UserKind } from './switch-table.ts'
 
 /** A new target of a forwarding leaves its lamp as it is, and newer Asterisks do not report that. So targets are read this often. */
 const rereadMs = 10_000
+/** So many of the other keys are read each time. */
+const sweepKeys = 20
+
+/** A lamp that has differed from its key for this time is no longer the first half of a change, and is corrected. */
+const correctMs = 5000
 
 /** Asterisk saves its database once a second. A crash takes it back to an earlier value, at most by this time. */
 const savedMs = 5000
@@ -32,8 +41,10 @@ export interface SwitchesOptions {
   readonly log: Log
   /** Keeps what Asterisk's database has. */
   readonly switched: Journal
+  /** Whether the newest entry of a device counts in the cluster. */
+  readonly isLatest: (device: string) => boolean
   /** A problem begins, or with undefined ends. */
-  readonly setProblem: (sentence: string | undefined) => void
+  readonly setProblem: (problem: 'dialplan' | 'difference', sentence: string | undefined) => void
 }
 
 /** A key that must be compared with the database. */
@@ -58,7 +69,10 @@ export class Switches {
   readonly #options: SwitchesOptions
   readonly #cluster: ClusterChannel<'shared_db'>
   readonly #mirror: Mirror
-  readonly #kinds: readonly SwitchKind[]
+  readonly #kinds: readonly UserKind[]
+  /** Whether the own lamp of a user's key is on. */
+  readonly #lamps = new Map<string, boolean>()
+  readonly #differences: Differences
   readonly #tasks = new Map<string, Task>()
   /** The modes of the night switches that all servers share. */
   readonly #modes = new Map<string, string>()
@@ -66,12 +80,15 @@ export class Switches {
   readonly #warned = new Set<string>()
   #question: Question | undefined
   #isSettled = false
+  /** Where the next sweep begins. */
+  #swept = 0
 
   constructor(options: SwitchesOptions) {
     const { node, log, settings, switched } = options
     this.#options = options
     this.#cluster = new ClusterChannel(node, 'shared_db', log)
     this.#mirror = new Mirror(switched)
+    this.#differences = new Differences(options.clock, (sentence) => options.setProblem('difference', sentence))
     // Every member of the cluster can write a target, and without a key everyone on the network can be a member.
     this.#kinds = followedKinds(settings).filter((kind) => kind !== 'forwarding' || node.keyed)
   }
@@ -109,15 +126,20 @@ export class Switches {
 
   stop(): void {
     this.#listening.abort()
+    this.#differences.endAll()
     this.#endQuestion()
   }
 
   /** Makes Asterisk route calls by the state of a shared device, if this is the lamp of a night switch. */
   steer(device: string, state: DeviceState): void {
-    const { key, lamps, on, off } = switches.night
-    const number = numberIn(device, lamps[0])
-    const position = [on, off].find(({ lamp }) => lamp === state)
-    if (number?.length !== 1 || position === undefined) return
+    const { key, lamp, on, off } = switches.night
+    const number = numberIn(device, lamp)
+    const position = [on, off].find((each) => each.lamp === state)
+    if (number === undefined) return
+    if (position === undefined) {
+      this.#modes.delete(number)
+      return this.#differences.end(key + number)
+    }
     this.#modes.set(number, position.value)
     this.#add(key + number, { kind: 'night', number, link: 'in step' })
   }
@@ -125,14 +147,19 @@ export class Switches {
   /** Asterisk reported a device, which can be the lamp of a user's switch. */
   reported(device: string, { value, link }: Report): void {
     for (const kind of this.#kinds) {
-      const { key, lamps, on } = switches[kind]
-      const number = numberIn(device, lamps[0])
-      if (number !== undefined && (link === 'in step' || value === on.lamp)) this.#add(key + number, { kind, number, link })
+      const number = numberIn(device, switches[kind].lamp)
+      if (number === undefined) continue
+      const key = switches[kind].key + number
+      const isOn = value === 'BUSY' || value === 'INUSE'
+      if (isOn !== this.#lamps.get(key)) this.#differences.end(key)
+      this.#lamps.set(key, isOn)
+      if (link === 'in step' || isOn) this.#add(key, { kind, number, link })
     }
   }
 
   /** Asterisk has started anew. Its database can have lost the last changes. */
   restarted(): void {
+    this.#lamps.clear()
     this.#endQuestion()
     for (const key of this.#mirror.keys()) {
       const { told, unsaved = [] } = this.#mirror.get(key)
@@ -144,14 +171,23 @@ export class Switches {
   caughtUp(): void {
     if (this.#question !== undefined) this.#tasks.set(this.#question.key, this.#question.task)
     this.#endQuestion()
+    this.#differences.endAll()
     for (const [key, task] of this.#tasks) this.#tasks.set(key, { ...task, link: 'catching up' })
     for (const key of [...this.#mirror.keys(), ...this.#cluster.keys()]) this.#compare(key, 'catching up')
     this.#askNext()
   }
 
   #reread(): void {
-    const hasTarget = (key: string): boolean => key.startsWith(switches.forwarding.key) && Boolean(this.#mirror.get(key).held)
-    if (this.#options.link.state === 'in step') for (const key of this.#mirror.keys().filter(hasTarget)) this.#compare(key, 'in step')
+    if (this.#options.link.state !== 'in step') return
+    for (const number of this.#modes.keys()) this.#add(switches.night.key + number, { kind: 'night', number, link: 'in step' })
+    const keys = [...new Set([...this.#mirror.keys(), ...this.#lamps.keys()])]
+    const from = this.#swept < keys.length ? this.#swept : 0
+    this.#swept = from + sweepKeys
+    for (const [index, key] of keys.entries()) {
+      const { held } = this.#mirror.get(key)
+      const hasTarget = key.startsWith(switches.forwarding.key) && Boolean(held)
+      if (hasTarget || (index >= from && index < this.#swept)) this.#compare(key, held === undefined ? 'catching up' : 'in step')
+    }
   }
 
   /** The value that Asterisk must have. Undefined if the cluster has none, or one that is no value of a switch. */
@@ -197,6 +233,7 @@ export class Switches {
     if (next === undefined) return
     const [key, task] = next
     this.#tasks.delete(key)
+    if (task.kind === 'night' && !this.#modes.has(task.number)) return this.#askNext()
     const { held } = this.#mirror.get(key)
     // A key that was never read is read first.
     const value = held === undefined ? '' : (this.#wanted(key) ?? held)
@@ -204,8 +241,11 @@ export class Switches {
     this.#question = question
     question.cancel.push(clock.after(retryMs, () => this.#retry(question)))
     if (question.writes) this.#mirror.tell(key, value)
-    if (task.kind === 'night') this.#send(question, task.number, this.#modes.get(task.number)!)
-    else this.#send(question, task.kind, [question.id, task.number, held ?? '', value].join('/'))
+    if (task.kind === 'night') return this.#send(question, task.number, this.#modes.get(task.number)!)
+    // The cluster itself steers a lamp whose newest entry counts.
+    const mayCorrect = this.#options.settings.mode === 'bridge' && !this.#options.isLatest(switches[task.kind].lamp + task.number)
+    const light = mayCorrect && this.#differences.ageMs(key) >= correctMs ? ['light'] : []
+    this.#send(question, task.kind, [question.id, task.number, held ?? '', value, ...light].join('/'))
   }
 
   #send(question: Question, extension: string, body: string, challenge?: string): void {
@@ -225,14 +265,20 @@ export class Switches {
       const asked = headerOf(response, 'www-authenticate')
       if (response.status === 401 && challenge === undefined && asked !== undefined) return this.#send(question, extension, body, asked)
       if (question.task.kind !== 'night') return response.status >= 300 ? this.#complain() : undefined
-      // The dialplan of earlier releases gives no answer, and a plain Asterisk has none.
-      const advice =
-        'calls on this server do not follow the day/night switch of all servers. If it has FreePBX, run "lampfield asterisk setup"'
-      if (response.status >= 300) this.#warnOnce(advice)
+      if (response.status >= 300) this.#nightRefused(question)
+      else this.#differences.end(question.key)
       this.#endQuestion()
       this.#askNext()
     })
     question.cancel.push(cancel)
+  }
+
+  /** A plain Asterisk has no dialplan for it, and needs none. Only the setup for FreePBX makes the lamps of night switches local. */
+  #nightRefused(question: Question): void {
+    const remedy = 'run "lampfield asterisk setup"'
+    if (this.#options.settings.devicesLocal?.test(switches.night.lamp + question.task.number) === true)
+      this.#differs(question, `Calls on this server do not follow the day/night switch of all servers, ${question.key}: ${remedy}.`)
+    else this.#warnOnce(`calls on this server do not follow the day/night switch of all servers. If it has FreePBX, ${remedy}`)
   }
 
   /** The dialplan sent a message. */
@@ -241,13 +287,32 @@ export class Switches {
     if (question === undefined || !body.startsWith(`${question.id}/`)) return
     const { key, task } = question
     const value = body.slice(question.id.length + 1).trim()
-    // Asterisk cannot write. The question is asked again after a pause.
-    if (question.writes && value === this.#mirror.get(key).held) return
+    // The question is asked again after a pause.
+    if (question.writes && value === this.#mirror.get(key).held)
+      return this.#differs(question, `Asterisk does not write ${key}, so it differs from the other servers: see its log.`)
     this.#endQuestion()
-    this.#options.setProblem(undefined)
-    if (isSwitchValue(value)) this.#take(key, { value, first: value, link: task.link })
-    else this.#warnOnce(`${key} stays on this server, because its value has other characters than digits, letters, +, * and #`)
+    this.#options.setProblem('dialplan', undefined)
+    if (isSwitchValue(value)) {
+      if (value !== this.#mirror.get(key).held) this.#differences.end(key)
+      this.#compareLamp(question, value !== '')
+      this.#take(key, { value, first: value, link: task.link })
+    } else this.#differs(question, `${key} stays on this server, because its value has other characters than digits, letters, +, * and #.`)
     this.#askNext()
+  }
+
+  #compareLamp(question: Question, isOn: boolean): void {
+    const { key, task } = question
+    const isLit = this.#lamps.get(key)
+    if ((isLit ?? false) === isOn) return this.#differences.end(key)
+    const { lamp, on, off } = switches[task.kind]
+    const command = `devstate change ${lamp}${task.number} ${(isOn ? on : off).lamp}`
+    const sentence = `${key} is ${isOn ? 'on' : 'off'} in the database of Asterisk, and its lamp is not: run asterisk -rx "${command}".`
+    // A filter in pjsip.conf can hide the lamp.
+    this.#differs(question, isLit === undefined ? undefined : sentence)
+  }
+
+  #differs({ key, task }: Question, sentence: string | undefined): void {
+    this.#differences.note(key, sentence, () => this.#add(key, this.#tasks.get(key) ?? { ...task, link: 'in step' }))
   }
 
   #take(key: string, report: Report): void {
@@ -282,6 +347,7 @@ export class Switches {
 
   #complain(): void {
     this.#options.setProblem(
+      'dialplan',
       'The dialplan for the setting follow does not answer, so do not disturb and forwarding stay on this server: run "lampfield asterisk setup".',
     )
   }

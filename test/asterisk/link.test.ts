@@ -9,7 +9,7 @@ const night = 'Custom:DAYNIGHT0'
 /** Two servers whose Asterisks and nodes do not run yet. */
 async function install(settings: Partial<AsteriskSettings> = {}): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
   const cluster = new VirtualCluster({ seed: 1 })
-  const servers = await cluster.add(2, { latestDevices: [night], channels: ['device_state', 'mwi', 'shared_db'] })
+  const servers = await cluster.add(2, { latestDevices: ['Custom:DAYNIGHT*'], channels: ['device_state', 'mwi', 'shared_db'] })
   for (const server of servers) await server.stop()
   return [cluster, new VirtualSite(servers[0]!, settings), new VirtualSite(servers[1]!, settings)]
 }
@@ -103,6 +103,67 @@ test('a missing dialplan for follow is a problem with a remedy, and holds up no 
   b.asterisk.follows = true
   await cluster.pass(6000)
   expect([b.asterisk.database.size, b.bridge!.status().problems]).toEqual([21, []])
+})
+
+test.each([5, 20, 1000, 30_000])('a key that is written %i ms after its lamp reaches the other server', async (delayMs) => {
+  const [cluster, a, b] = await start({ follow: ['dnd'] })
+  for (const value of ['YES', '']) {
+    a.asterisk.setLamp('dnd', '104', value !== '')
+    await cluster.pass(delayMs)
+    a.asterisk.setKey('dnd', '104', value)
+    await cluster.pass(20_000)
+    for (const { asterisk, bridge } of [a, b]) {
+      const shown = [asterisk.database.get('DND/104') ?? '', asterisk.device('Custom:DND104'), bridge!.status().problems]
+      expect(shown).toEqual([value, value === '' ? 'UNAVAILABLE' : 'BUSY', []])
+    }
+  }
+})
+
+test('a lamp that stays different from its key is a problem until the dialplan corrects it', async () => {
+  const [cluster, a, b] = await start({ follow: ['dnd'] })
+  a.asterisk.hasOldDialplan = true
+  a.asterisk.setLamp('dnd', '103', true)
+  await cluster.pass(20_000)
+  expect(a.bridge!.status().problems).toEqual([expect.stringMatching(/DND\/103 is off.*"devstate change Custom:DND103 UNAVAILABLE"/)])
+  a.asterisk.hasOldDialplan = false
+  await cluster.pass(60_000)
+  expect([b.asterisk.device('Custom:DND103'), a.bridge!.status().problems]).toEqual(['UNAVAILABLE', []])
+})
+
+test('a key that Asterisk does not write is a problem until it does', async () => {
+  const [cluster, a, b] = await start({ follow: ['dnd'] })
+  b.asterisk.isLocked = true
+  a.asterisk.setSwitch('dnd', '104', 'YES')
+  await cluster.pass(20_000)
+  expect(b.bridge!.status().problems).toContainEqual(expect.stringContaining('Asterisk does not write DND/104'))
+  b.asterisk.isLocked = false
+  await cluster.pass(10_000)
+  expect([b.asterisk.database.get('DND/104'), b.bridge!.status().problems]).toEqual(['YES', []])
+})
+
+test('FreePBX routes by night switch 10, also after a lost write, and an earlier dialplan is a problem', async () => {
+  const [cluster, a, b] = await start({ devicesLocal: /^Custom:DAYNIGHT/ })
+  const routes = (): unknown[] => [b.asterisk.database.get('DAYNIGHT/C10'), b.bridge!.status().problems]
+  b.asterisk.hasOldDialplan = true
+  a.asterisk.set('Custom:DAYNIGHT10', 'INUSE')
+  await cluster.pass(30_000)
+  expect(routes()).toEqual([undefined, [expect.stringMatching(/DAYNIGHT\/C10.*lampfield asterisk setup/)]])
+  b.asterisk.hasOldDialplan = false
+  await cluster.pass(10_000)
+  expect(routes()).toEqual(['NIGHT', []])
+  b.asterisk.database.set('DAYNIGHT/C10', 'DAY')
+  await cluster.pass(11_000)
+  expect(routes()).toEqual(['NIGHT', []])
+})
+
+test('the phone of a dead server is unavailable in Asterisk 22.11, and a Custom device is left to Asterisk', async () => {
+  const [cluster, a, b] = await start()
+  for (const device of ['PJSIP/101', 'Custom:agent']) a.asterisk.set(device, 'INUSE')
+  await cluster.pass(1000)
+  expect(b.asterisk.hint('PJSIP/101')).toBe('INUSE')
+  a.killNode()
+  await cluster.pass(10_000)
+  expect([b.asterisk.hint('PJSIP/101'), b.asterisk.device('Custom:agent')]).toEqual(['UNAVAILABLE', 'UNKNOWN'])
 })
 
 test('without a cluster key forwardings are not shared, and the node says so', async () => {

@@ -22,7 +22,7 @@ export interface Counts {
 }
 
 export interface ScriptedOptions {
-  /** 16 reports a state that is set again, and 22 does not. */
+  /** 16 reports a state that is set again, and 22 does not. A hint of 22 (from 22.11 on) does not ask a device that is UNKNOWN. */
   readonly version?: 16 | 22
   /** Several servers can have the same one. */
   readonly spool?: Map<string, Counts>
@@ -67,6 +67,10 @@ export class ScriptedAsterisk {
   filter = /./
   /** Whether the setup has run with the setting `follow`. */
   follows = true
+  /** The dialplan of release 0.4.1 knows the night switches up to 9, and sets lamps only when it writes their key. */
+  hasOldDialplan = false
+  /** A database that another program has locked loses each write. */
+  isLocked = false
   /** An overloaded Asterisk ignores UDP. */
   isOverloaded = false
   /** The `Custom:` states in its database: those that it has set itself, and not those that it was told. */
@@ -173,21 +177,22 @@ export class ScriptedAsterisk {
     this.#setOwn(device, state)
   }
 
-  /** A feature code of FreePBX writes the key, and then sets the lamp. An empty value switches off. */
+  /** A feature code of FreePBX writes the key, and then sets the lamp. Its user panel does so in the other order. */
   setSwitch(kind: keyof typeof families, number: string, value: string): void {
+    this.setKey(kind, number, value)
+    this.setLamp(kind, number, value !== '')
+  }
+
+  /** An empty value switches off. */
+  setKey(kind: keyof typeof families, number: string, value: string): void {
+    if (!this.isLocked) this.#write(this.database, `${families[kind][0]}/${number}`, value || undefined)
+  }
+
+  setLamp(kind: keyof typeof families, number: string, isOn: boolean): void {
     const [family, off] = families[kind]
-    const [key, lamp] = [`${family}/${number}`, `Custom:${family}${number}`]
-    const before = this.database.get(key) ?? ''
-    const write = (text: string): void => {
-      if (text === '') this.database.delete(key)
-      else this.database.set(key, text)
-      this.#stored.set(lamp, text === '' ? off : 'BUSY')
-    }
-    write(value)
-    const undo = (): void => write(before)
-    this.#unsaved.unshift(undo)
-    this.#clock.after(saveMs, () => (this.#unsaved = this.#unsaved.filter((each) => each !== undo)))
-    this.#setOwn(lamp, this.#stored.get(lamp)!)
+    const [lamp, state] = [`Custom:${family}${number}`, isOn ? 'BUSY' : off] as const
+    this.#write<DeviceState>(this.#stored, lamp, state)
+    this.#setOwn(lamp, state)
   }
 
   /** An event that Asterisk does not keep. */
@@ -201,15 +206,32 @@ export class ScriptedAsterisk {
     this.#publishMailbox(mailbox, { old, new: fresh })
   }
 
-  /** What a hint on the device shows. */
+  /** The combined state of a device. */
   device(device: string): DeviceState {
     const others = [...this.told].filter(([name]) => name.endsWith(` ${device}`)).map(([, state]) => state)
     return combineDeviceStates([...others, this.own.get(device) ?? 'INVALID'])
   }
 
+  /** What a hint shows for a phone that this server does not have. Its channel driver says INVALID. */
+  hint(phone: string): DeviceState {
+    const state = this.device(phone)
+    if (state === 'UNKNOWN') return this.#version > 16 ? 'NOT_INUSE' : 'UNAVAILABLE'
+    return state === 'INVALID' ? 'UNAVAILABLE' : state
+  }
+
   /** Whether the lamp of a mailbox is on. */
   isWaiting(mailbox: string): boolean {
     return (this.mailboxes.get(mailbox)?.new ?? 0) > 0
+  }
+
+  /** Changes the database, which is saved a moment later. */
+  #write<Value>(table: Map<string, Value>, key: string, value: Value | undefined): void {
+    const put = (next: Value | undefined): void => void (next === undefined ? table.delete(key) : table.set(key, next))
+    const before = table.get(key)
+    const undo = (): void => put(before)
+    put(value)
+    this.#unsaved.unshift(undo)
+    this.#clock.after(saveMs, () => (this.#unsaved = this.#unsaved.filter((each) => each !== undo)))
   }
 
   #setOwn(device: string, state: DeviceState): void {
@@ -304,11 +326,12 @@ export class ScriptedAsterisk {
 
   /** The dialplan for messages of the node. */
   #dial(extension: string, body: string): number {
-    if (/^\d$/.test(extension)) this.database.set(`DAYNIGHT/C${extension}`, body)
+    if ((this.hasOldDialplan ? /^\d$/ : /^\d\d?$/).test(extension)) this.database.set(`DAYNIGHT/C${extension}`, body)
     else if (this.follows && (extension === 'dnd' || extension === 'forwarding')) {
-      const [id, number = '', old, value = ''] = body.split('/')
+      const [id, number = '', old, value = '', light] = body.split('/')
       const read = (): string => this.database.get(`${families[extension][0]}/${number}`) ?? ''
       if (old !== value && old === read()) this.setSwitch(extension, number, value)
+      else if (light === 'light' && !this.hasOldDialplan) this.setLamp(extension, number, read() !== '')
       this.#send(this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', `${id}/${read()}`))
     } else return 404
     return 202

@@ -12,7 +12,7 @@ import { VirtualCluster } from '../../src/testing/virtual-cluster.ts'
 import type { Counts } from './scripted-asterisk.ts'
 import { VirtualSite } from './virtual-site.ts'
 
-const switches = ['Custom:DAYNIGHT0', 'Custom:shift']
+const switches = ['Custom:DAYNIGHT10', 'Custom:shift']
 const mailboxes = ['100@default', '101@default']
 /** Do not disturb and the forwarding of a user. */
 const userKeys = ['DND/104', 'CF/104']
@@ -45,6 +45,8 @@ class History {
   readonly #isStorageShared: boolean
   /** Since all servers last agreed. */
   #acts: Act[] = []
+  /** Users are halfway through a change of lamp and key. It ends with the process of their Asterisk. */
+  readonly #halves = new Set<{ readonly site: VirtualSite }>()
   readonly #restarted = new Set<VirtualSite>()
   /** What they agreed on. */
   readonly #agreed = new Map<string, string>()
@@ -105,7 +107,7 @@ class History {
     const steps: (readonly [isPossible: boolean, weight: number, name: string, run: () => unknown])[] = [
       [asterisk.isBooted, 5, 'a person sets a switch', () => this.#setSwitch(site)],
       [asterisk.isBooted, 4, 'a message is left or heard', () => this.#useMailbox(site)],
-      [asterisk.isBooted, 5, 'a user dials a feature code', () => this.#dialFeature(site)],
+      [asterisk.isBooted, 5, 'a user sets a switch', () => this.#setUserSwitch(site)],
       [asterisk.isBooted, 2, 'calls', () => this.#call(site)],
       [asterisk.isBooted, 1, 'core reload', () => asterisk.reload()],
       [asterisk.isBooted, 1, 'voicemail reload', () => asterisk.reloadVoicemail()],
@@ -135,17 +137,34 @@ class History {
     if (site.asterisk.own.get(device) === state) return site.asterisk.set(device, state)
     this.#act(site, device, state)
     // As the feature code of FreePBX does.
-    if (device === switches[0]) site.asterisk.database.set('DAYNIGHT/C0', state === 'INUSE' ? 'NIGHT' : 'DAY')
+    if (device === switches[0]) site.asterisk.database.set('DAYNIGHT/C10', state === 'INUSE' ? 'NIGHT' : 'DAY')
     site.asterisk.set(device, state)
   }
 
-  #dialFeature(site: VirtualSite): void {
+  /** Lamp and key change in any order, and with any delay. */
+  #setUserSwitch(site: VirtualSite): void {
+    const { asterisk } = site
     const key = this.#pick(userKeys)
-    const value = this.#pick(key === 'DND/104' ? ['YES', ''] : ['0301', '+49302', ''])
-    const before = site.asterisk.database.get(key) ?? ''
-    // A new target is found later, since the lamp stays as it is.
-    if (before !== value) this.#act(site, key, value).isHeard &&= before === '' || value === ''
-    site.asterisk.setSwitch(key === 'DND/104' ? 'dnd' : 'forwarding', '104', value)
+    const [kind, value] =
+      key === 'DND/104' ? (['dnd', this.#pick(['YES', ''])] as const) : (['forwarding', this.#pick(['0301', '+49302', ''])] as const)
+    const lamp = `Custom:${key.replace('/', '')}`
+    const delayMs = this.#cluster.random() * this.#pick([0, 0, 20, 20, 100, 2000, 20_000])
+    const isAnnounced = (asterisk.own.get(lamp) === 'BUSY') !== (value !== '') && delayMs <= 100 && this.#halves.size === 0
+    const setKey = (): void => {
+      const before = asterisk.database.get(key) ?? ''
+      // A key is found later if its lamp stays as it is, or changes at another time.
+      if (before !== value) this.#act(site, key, value).isHeard &&= isAnnounced && (before === '' || value === '')
+      asterisk.setKey(kind, '104', value)
+    }
+    const setLamp = (): void => asterisk.setLamp(kind, '104', value !== '')
+    // Nothing tells of a key that has never had a lamp.
+    const [first, second] = this.#chance(0.5) && (delayMs === 0 || asterisk.own.has(lamp)) ? [setKey, setLamp] : [setLamp, setKey]
+    first()
+    if (delayMs === 0) return second()
+    this.#log(site, `  ${first === setKey ? 'the lamp' : 'the key'} of ${key} follows in ${Math.round(delayMs)} ms`)
+    const half = { site }
+    this.#halves.add(half)
+    this.#cluster.clock.after(delayMs, () => this.#halves.delete(half) && second())
   }
 
   #useMailbox(site: VirtualSite): void {
@@ -202,6 +221,7 @@ class History {
   #killAsterisk(site: VirtualSite): void {
     this.#disturb(site)
     this.#restarted.add(site)
+    for (const half of this.#halves) if (half.site === site) this.#halves.delete(half)
     site.asterisk.kill()
   }
 
@@ -254,9 +274,10 @@ class History {
       if (site.bridge === undefined) await this.#startNode(site)
     }
     await this.#cluster.settle(60_000)
+    await this.#cluster.until(() => this.#halves.size === 0, 20_000, 100)
     await this.#pass(12_000)
-    // A poll makes a lamp blink on its own server.
-    await this.#cluster.until(() => this.#differences().length === 0, 1000, 50)
+    // A poll makes a lamp blink on its own server. A lamp that differs from its key is corrected after some seconds.
+    await this.#cluster.until(() => this.#differences().length === 0, 8000, 50)
     assert(this.#differences().length === 0, this.#differences().join('; '))
     for (const key of [...switches, ...mailboxes, ...userKeys]) {
       const value = this.#valueOf(this.#sites[0]!.node, key)
@@ -281,13 +302,14 @@ class History {
     return this.#sites.flatMap(({ asterisk, bridge, server }) => {
       const shown = [
         ['link', bridge!.status().link, 'in step'],
+        ['the problems', bridge!.status().problems.join(' '), ''],
         ...lamps.map(([device, state]) => [device, asterisk.device(device).replace('INVALID', 'UNKNOWN'), state]),
         ...mailboxes.map((mailbox) => [mailbox, countsText(asterisk.mailboxes.get(mailbox)), this.#valueOf(first, mailbox)]),
         ...userKeys.flatMap((key) => [
           [key, asterisk.database.get(key) ?? '', this.#valueOf(first, key)],
           [`the lamp of ${key} on:`, asterisk.device(`Custom:${key.replace('/', '')}`) === 'BUSY', this.#valueOf(first, key) !== ''],
         ]),
-        ['DAYNIGHT/C0', asterisk.database.get('DAYNIGHT/C0'), this.#valueOf(first, switches[0]!) === 'INUSE' ? 'NIGHT' : 'DAY'],
+        ['DAYNIGHT/C10', asterisk.database.get('DAYNIGHT/C10'), this.#valueOf(first, switches[0]!) === 'INUSE' ? 'NIGHT' : 'DAY'],
       ]
       return shown.filter(([, is, must]) => is !== must).map(([what, is, must]) => `${server.name} has ${what} ${is}, and not ${must}`)
     })

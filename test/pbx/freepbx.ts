@@ -264,7 +264,7 @@ exten => 701,hint,park:701@parkedcalls
 
 [app-daynight]
 include => app-daynight-custom
-exten => 0,1,GotoIf($["\${DB(DAYNIGHT/C\${EXTEN})}" = "NIGHT"]?night:day)
+exten => 10,1,GotoIf($["\${DB(DAYNIGHT/C\${EXTEN})}" = "NIGHT"]?night:day)
  same => n(day),Set(GLOBAL(ROUTED)=day)
  same => n,Hangup()
  same => n(night),Set(GLOBAL(ROUTED)=night)
@@ -272,14 +272,14 @@ exten => 0,1,GotoIf($["\${DB(DAYNIGHT/C\${EXTEN})}" = "NIGHT"]?night:day)
 
 [app-daynight-toggle]
 include => app-daynight-toggle-custom
-exten => *280,1,GotoIf($["\${DB(DAYNIGHT/C0)}" = "NIGHT"]?day:night)
- same => n(day),Set(DB(DAYNIGHT/C0)=DAY)
- same => n,Set(DEVICE_STATE(Custom:DAYNIGHT0)=NOT_INUSE)
+exten => *2810,1,GotoIf($["\${DB(DAYNIGHT/C10)}" = "NIGHT"]?day:night)
+ same => n(day),Set(DB(DAYNIGHT/C10)=DAY)
+ same => n,Set(DEVICE_STATE(Custom:DAYNIGHT10)=NOT_INUSE)
  same => n,Hangup()
- same => n(night),Set(DB(DAYNIGHT/C0)=NIGHT)
- same => n,Set(DEVICE_STATE(Custom:DAYNIGHT0)=INUSE)
+ same => n(night),Set(DB(DAYNIGHT/C10)=NIGHT)
+ same => n,Set(DEVICE_STATE(Custom:DAYNIGHT10)=INUSE)
  same => n,Hangup()
-exten => *280,hint,Custom:DAYNIGHT0
+exten => *2810,hint,Custom:DAYNIGHT10
 
 [from-queue]
 include => from-queue-custom

@@ -12,10 +12,10 @@ export const firewallRemedy =
   'the firewall of FreePBX lets trusted servers in. Add this server there, or that one here: Connectivity > Firewall > Networks, Trusted'
 
 /**
- * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71 and a queue 400 of its own, and can have a trunk or a conference
+ * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71, a page group 700 and a queue 400 of its own, and can have a trunk or a conference
  * with the same name as another one. Of a queue, only the pauses of its agents matter elsewhere.
  */
-const devicesLocal = '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
+const devicesLocal = '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE|PAGE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
 
 /** Plans the dialplan. Returns settings for [asterisk] of lampfield.conf. */
 export async function planFreepbx(site: Site, settings: AsteriskSettings): Promise<(readonly [key: string, value: string])[]> {
