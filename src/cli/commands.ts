@@ -6,7 +6,7 @@ import { parseDeviceState } from '../model/device-state.ts'
 import { invalid } from '../model/error.ts'
 import { messagesMax, parseMailbox } from '../model/mailbox.ts'
 import { wholeNumber } from './settings.ts'
-import { asteriskStatus } from './setup/status.ts'
+import { asteriskStatus, setupAdvice } from './setup/status.ts'
 import { durationText, paint, table, timeText, valueText, type Output, type Terminal } from './terminal.ts'
 
 /** A command of `lampfield`. */
@@ -260,7 +260,7 @@ export const queries: readonly Command[] = [
     show(explanation, output) {
       const { key, value, rule, entries } = explanation
       const history = 'history' in explanation ? historyText(explanation.history, output) : []
-      const now = `${key} is ${paint(output, valueText(value))}. ${rule}`
+      const now = `${key} is ${paint(output, valueText(value) || 'empty')}. ${rule}`
       const reports = table(output, entries, {
         SERVER: ({ name }) => name,
         ENTITY: ({ entity }) => entity,
@@ -291,12 +291,14 @@ export const queries: readonly Command[] = [
     help: 'Compares the cluster state with all other servers. Exits with 1 if one of them differs, is dead or does not answer, or if there is an alarm.',
     options: { '--others <number>': 'also exit with 1 unless this many other servers agree' },
     examples: ['check --others 2'],
-    async ask(client, _, { others = '0' }) {
+    async ask(client, _, options, env) {
+      const { others = '0' } = options
       const [report, bridge] = await Promise.all([client.check(), bridgeStatus(client)])
       const [wanted, agreeing] = [wholeNumber(others, 0, 1000), report.members.filter(({ verdict }) => verdict === 'agrees').length]
       const missing = agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
       const alarms = [...report.alarms, ...(bridge?.problems ?? []), ...missing]
-      return { ...report, agreed: report.agreed && missing.length === 0 && (bridge?.problems ?? []).length === 0, alarms }
+      const notes = [...report.notes, ...(await setupAdvice(bridge, options, env))]
+      return { ...report, notes, agreed: report.agreed && missing.length === 0 && (bridge?.problems ?? []).length === 0, alarms }
     },
     show: ({ agreed, members, alarms, notes }, output) =>
       [

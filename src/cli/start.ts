@@ -155,7 +155,13 @@ class Service {
   #facts(): Readonly<Record<string, string>> {
     const page = this.#settings.general.pageUrl ?? pageAddress(this.#control?.url, this.#node.addresses())
     const status = this.#bridge?.status()
-    return { version: this.#version, ...(page && { page }), ...(status && { asterisk: status.connected ? 'connected' : 'silent' }) }
+    const follow = this.#settings.asterisk.follow.join()
+    return {
+      version: this.#version,
+      ...(page && { page }),
+      ...(follow && { follow }),
+      ...(status && { asterisk: status.connected ? 'connected' : 'silent' }),
+    }
   }
 
   /** With `isRestart` the lamps of this node stay as they are for some seconds, here and on other servers. */

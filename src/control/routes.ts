@@ -13,6 +13,7 @@ import { hintState, type Hint } from '../model/hint.ts'
 import { messagesMax, parseMailbox, type MailboxCounts } from '../model/mailbox.ts'
 import type { EventStreams } from './events.ts'
 import type { History } from './history.ts'
+import { leftoverNotes } from './leftovers.ts'
 import { sameNumberNote } from './same-number.ts'
 import * as schemas from './schemas.ts'
 import { listOf } from './schemas.ts'
@@ -132,7 +133,7 @@ export function clusterRoutes(app: App, { node, history }: Sources): void {
     const report = await node.check({ signal: AbortSignal.timeout(waitMs) })
     const hasDevices = node.channels().some((role) => role.channel === 'device_state' && role.subscribe)
     const note = hasDevices ? sameNumberNote(node.entries('device_state'), node.members()) : undefined
-    return { ...report, notes: note === undefined ? [] : [note] }
+    return { ...report, notes: [...(note === undefined ? [] : [note]), ...leftoverNotes(node)] }
   })
   const changes = { querystring: Type.Object({ changes: Type.Integer({ default: 20 }) }) }
   app.post(
@@ -152,8 +153,8 @@ export function clusterRoutes(app: App, { node, history }: Sources): void {
     about('explain', 'What each server reports for a key, and which rule decided', schemas.Explanation, key),
     ({ params, query }) => {
       const explanation = node.explain(query.channel, keyOf(node, query.channel, params['*']))
-      const note = sameNumberNote(explanation.entries, node.members())
-      const rule = note === undefined ? explanation.rule : `${explanation.rule} ${note}`
+      const note = query.channel === 'device_state' ? sameNumberNote(explanation.entries, node.members()) : undefined
+      const rule = [explanation.rule, ...(note === undefined ? [] : [note]), ...leftoverNotes(node, explanation.key)].join(' ')
       return { ...explanation, rule, value: explanation.value ?? null }
     },
   )

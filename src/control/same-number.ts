@@ -5,22 +5,31 @@ import type { EntryView } from '../cluster/views.ts'
 const phone = /^[^:/]+\/./
 const isUnreachable = (value: unknown): boolean => value === 'UNKNOWN' || value === 'INVALID' || value === 'UNAVAILABLE'
 
+export const isReachablePhone = ({ key, value, counted }: EntryView): boolean => counted && phone.test(key) && !isUnreachable(value)
+
 /** The name of the trunk to a server. A dialplan uses it as the name of a PJSIP endpoint and in lists, so nothing else may be in it. */
 export const endpointOf = (server: string): string => server.replaceAll(/[^\p{L}\p{N}._-]/gu, '_')
 
 /** So many names are in the note. */
 const namesMax = 5
 
+interface Server {
+  readonly name: string
+  readonly facts?: Readonly<Record<string, string>>
+}
+
 /** A sentence about phones that can be reached on several servers under one name. `entries` are those of one device, or of all. */
-export function sameNumberNote(entries: Iterable<EntryView>, members: readonly { readonly name: string }[] = []): string | undefined {
+export function sameNumberNote(entries: Iterable<EntryView>, members: readonly Server[] = []): string | undefined {
   // All servers have a trunk to each other one, with its name.
   const trunks = new Set(members.map(({ name }) => endpointOf(name)))
   const servers = new Map<string, string[]>()
-  for (const { key, value, name, counted } of entries) {
-    if (counted && phone.test(key) && !trunks.has(key.slice(key.indexOf('/') + 1)) && !isUnreachable(value))
-      servers.set(key, [...(servers.get(key) ?? []), name])
+  for (const entry of entries) {
+    const { key, name } = entry
+    if (isReachablePhone(entry) && !trunks.has(key.slice(key.indexOf('/') + 1))) servers.set(key, [...(servers.get(key) ?? []), name])
   }
-  const shared = [...servers].filter(([, names]) => names.length > 1)
+  // Servers with the setting follow have the same users on purpose.
+  const pairs = new Set(members.filter(({ facts }) => facts?.['follow'] !== undefined).map(({ name }) => name))
+  const shared = [...servers].filter(([, names]) => names.length > 1 && !names.every((name) => pairs.has(name)))
   if (shared.length === 0) return undefined
   const places = [...new Set(shared.flatMap(([, names]) => names))].sort().join(', ')
   const names = shared.slice(0, namesMax).map(([name]) => name)

@@ -31,6 +31,39 @@ test('a dialplan gets an empty body for each error, and a program gets the reaso
   expect(await ask('/api/v1/where/PJSIP/101', 'wrong')).toEqual([401, expect.stringContaining('give the token')])
 })
 
+test('explain takes no value for a phone, and says that one is empty', async () => {
+  await using alpha = await ServedNode.start('alpha')
+  await using beta = await ServedNode.start('beta', [alpha])
+  await beta.node.set('shared_db', 'CF/104', '0301')
+  await alpha.node.until((node) => node.get('shared_db', 'CF/104'))
+  await alpha.node.set('shared_db', 'CF/104', '')
+  const { out } = await cli(['explain', 'CF/104', '--data-dir', alpha.directory])
+  expect(out).toContain('CF/104 is empty.')
+  expect(out).not.toContain('different numbers')
+})
+
+test('check and explain name the commands that clear what a deleted extension has left', async () => {
+  await using alpha = await ServedNode.start('alpha')
+  await using beta = await ServedNode.start('beta', [alpha])
+  const ask = async (...args: string[]): Promise<string> => (await cli([...args, '--data-dir', alpha.directory])).out
+  await beta.node.set('mwi', '103@default', { newMessages: 0, oldMessages: 0 }, { time: 0 })
+  await beta.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
+  await alpha.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
+  await alpha.node.set('device_state', 'Custom:DND103', 'BUSY')
+  await alpha.node.set('mwi', '103@default', { newMessages: 1, oldMessages: 0 })
+  await expect.poll(() => ask('check')).toContain('different numbers')
+  expect(await ask('check')).not.toContain('deleted')
+  await alpha.node.unset('device_state', 'PJSIP/103')
+  const [lamp, mailbox] = ['asterisk -rx "devstate change Custom:DND103 UNAVAILABLE"', 'lampfield mwi set 103@default 0 0']
+  expect((await ask('check')).match(/(?<=deleted on alpha, run there: ).*/g)).toEqual([lamp, mailbox])
+  expect([await ask('explain', 'Custom:DND103'), await ask('explain', '103@default')]).toEqual(
+    [lamp, mailbox].map((command) => expect.stringContaining(command)),
+  )
+  await ask(...mailbox.split(' ').slice(1))
+  await alpha.node.set('device_state', 'Custom:DND103', 'UNAVAILABLE')
+  expect(await ask('check')).not.toContain('deleted')
+})
+
 test('explain knows a mailbox by the name that mailboxes lists', async () => {
   await using alpha = await ServedNode.start('alpha')
   await alpha.node.set('mwi', '104@default', { newMessages: 3, oldMessages: 0 })

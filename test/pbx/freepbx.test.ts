@@ -36,7 +36,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
   /** Where the last call to the company went. */
   async function route(server: PbxServer): Promise<string> {
     await server.manager.action('Setvar', { Variable: 'ROUTED', Value: 'nowhere' })
-    await call(server, 'Local/0@from-internal')
+    await call(server, 'Local/10@from-internal')
     await until(async () => (await server.manager.get('ROUTED')) !== 'nowhere')
     return server.manager.get('ROUTED')
   }
@@ -78,21 +78,21 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await until(async () => (await a!.manager.get('CARRIED')) === '200')
   })
 
-  test('each server has its own switches, parking slots and trunks', async () => {
-    await call(a!, 'Local/*280@from-internal')
-    await shows(a!, '*280', 'InUse')
-    await a!.console('devstate change Custom:TC1 INUSE')
+  test('each server has its own switches, parking slots, page groups and trunks', async () => {
+    await call(a!, 'Local/*2810@from-internal')
+    await shows(a!, '*2810', 'InUse')
+    for (const device of ['TC1', 'PAGE700']) await a!.console(`devstate change Custom:${device} INUSE`)
     await call(a!, 'PJSIP/carrier', 30)
     await until(async () => (await a!.device('PJSIP/carrier')) === 'INUSE')
     await a!.manager.action('Originate', { Channel: 'PJSIP/101', Application: 'Park', Async: 'true' })
     await shows(a!, '701', 'InUse')
     await arrived(a!, b!)
     expect(await lamp(b!, '701')).toBe('Idle')
-    expect(await lamp(b!, '*280')).toBe('Idle')
-    expect(await b!.device('Custom:TC1')).toBe('UNKNOWN')
+    expect(await lamp(b!, '*2810')).toBe('Idle')
+    for (const device of ['TC1', 'PAGE700']) expect(await b!.device(`Custom:${device}`)).toBe('UNKNOWN')
     expect(await b!.device('PJSIP/carrier')).toBe('NOT_INUSE')
-    await call(a!, 'Local/*280@from-internal')
-    await shows(a!, '*280', 'Idle')
+    await call(a!, 'Local/*2810@from-internal')
+    await shows(a!, '*2810', 'Idle')
   })
 
   test('a queue leaves an agent of the other server alone who is busy, and rings her while her node is down', async () => {
@@ -131,24 +131,24 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
 
   test('one night switch for the whole company', async () => {
     for (const server of [a!, b!]) {
-      await server.run("printf '[reducers]\\nlatest = Custom:DAYNIGHT0\\n' >>/etc/lampfield/lampfield.conf; systemctl restart lampfield")
+      await server.run("printf '[reducers]\\nlatest = Custom:DAYNIGHT10\\n' >>/etc/lampfield/lampfield.conf; systemctl restart lampfield")
     }
     await until(async () => (await a!.run('lampfield check --others 1 || true')).includes('all agree'))
-    await call(a!, 'Local/*280@from-internal')
-    await shows(b!, '*280', 'InUse')
+    await call(a!, 'Local/*2810@from-internal')
+    await shows(b!, '*2810', 'InUse')
     await until(async () => (await route(b!)) === 'night')
-    await call(b!, 'Local/*280@from-internal')
-    await shows(a!, '*280', 'Idle')
+    await call(b!, 'Local/*2810@from-internal')
+    await shows(a!, '*2810', 'Idle')
     await until(async () => (await route(a!)) === 'day')
 
     // The first server is away while the second one is switched.
     await a!.run('systemctl stop lampfield')
-    await call(b!, 'Local/*280@from-internal')
-    await shows(b!, '*280', 'InUse')
+    await call(b!, 'Local/*2810@from-internal')
+    await shows(b!, '*2810', 'InUse')
     expect(await route(a!)).toBe('day')
     await a!.run('systemctl start lampfield')
     await until(async () => (await route(a!)) === 'night')
-    await shows(a!, '*280', 'InUse')
+    await shows(a!, '*2810', 'InUse')
   })
 
   test('the same number on two servers is named', async () => {
@@ -179,13 +179,13 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('after an upgrade, apt and the status say whether the setup must run again', async () => {
+  test('after an upgrade, apt, the status and check say whether the setup must run again', async () => {
     const upgrade = (): Promise<string> => a!.run(`DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${file} </dev/null`)
     expect(await upgrade()).not.toContain('run again')
     // Version 0.3 wrote no pickup.
     await a!.run("sed -i '/app-pickup/,/^$/d' /etc/asterisk/extensions_lampfield.conf")
     expect(await upgrade()).toContain('The setup must run again')
-    expect(await a!.run('lampfield asterisk status || true')).toContain('must run again')
+    for (const command of ['asterisk status', 'check']) expect(await a!.run(`lampfield ${command} || true`)).toContain('must run again')
     await a!.run('lampfield asterisk setup')
     expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
   })

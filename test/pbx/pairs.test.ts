@@ -1,7 +1,8 @@
 /** Two servers that stand in for each other, with real Asterisks. */
 import { beforeAll, describe, expect, test } from 'vitest'
+import { bundleRevision } from '../bundle.ts'
 import { has } from '../machine.ts'
-import { example } from '../manual/pages.ts'
+import { example, root } from '../manual/pages.ts'
 import { pass, until } from '../wait.ts'
 import { freepbx } from './freepbx.ts'
 import { fileLifetime } from './lifetime.ts'
@@ -87,14 +88,22 @@ describe.runIf(canRun)('two servers with FreePBX and the same users', () => {
   const features = `[from-internal-custom]
 exten => *78,1,Set(DB(DND/\${CALLERID(num)})=YES)
  same => n,Set(DEVICE_STATE(Custom:DND\${CALLERID(num)})=BUSY)
+ same => n,Gosub(phones,s,1(DND,BUSY))
 exten => *79,1,Set(old=\${DB_DELETE(DND/\${CALLERID(num)})})
  same => n,Set(DEVICE_STATE(Custom:DND\${CALLERID(num)})=UNAVAILABLE)
+ same => n,Gosub(phones,s,1(DND,UNAVAILABLE))
 exten => _*72.,1,Set(DB(CF/\${CALLERID(num)})=\${EXTEN:3})
  same => n,Set(DEVICE_STATE(Custom:CF\${CALLERID(num)})=BUSY)
 exten => *73,1,Set(old=\${DB_DELETE(CF/\${CALLERID(num)})})
  same => n,Set(DEVICE_STATE(Custom:CF\${CALLERID(num)})=NOT_INUSE)
 exten => 104,1,ExecIf(\${DB_EXISTS(DND/104)}?Busy())
  same => n,Dial(PJSIP/\${IF(\${DB_EXISTS(CF/104)}?\${DB(CF/104)}:104)},20)
+[phones]
+exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
+ same => n(next),Set(DEVICE_STATE(Custom:DEV\${ARG1}\${SHIFT(phones,&)})=\${ARG2})
+ same => n,GotoIf($["\${phones}" != ""]?next)
+ same => n,Return()
+[from-internal-custom]
 `
   const numbers = [100, 101, 102, 104]
   const kindWith = (sister: string): Kind => {
@@ -155,20 +164,60 @@ exten => 104,1,ExecIf(\${DB_EXISTS(DND/104)}?Busy())
     for (const server of [a, b])
       await server.run("cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf")
     before = await filesOf(a)
+    // The second server begins with release 0.4.1.
+    await b.run('cp /usr/local/bin/lampfield /root/')
+    await b.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node /srv${(await bundleRevision('a9c76c5')).slice(root.length)} "$@"\n`)
     await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
     expect(await a.run('stat -c %a /etc/lampfield/asterisk.password')).toBe('600')
     expect(await a.run('lampfield settings')).not.toContain(await a.run('cat /etc/lampfield/asterisk.password'))
     expect(await a.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('do not disturb that is set on one server is cleared on the other', async () => {
+  test('a server that release 0.4.1 has set up goes on working after the upgrade, before and after a new setup', async () => {
+    const includes = (): Promise<string> => b.run('grep -h _lampfield /etc/asterisk/*_custom.conf | cut -d" " -f1 | uniq')
+    const follows = async (): Promise<void> => {
+      await phone(a, 104).dial('*72101')
+      await leadsTo(101)
+      await phone(b, 104).dial('*73')
+      await leadsTo(104)
+    }
+    await follows()
+    await b.run('cp /root/lampfield /usr/local/bin/; systemctl restart lampfield')
+    await expect.poll(() => b.run('lampfield check || true')).toMatch(/note: "lampfield asterisk setup" must run again.*\nall agree$/)
+    await follows()
+    expect(await includes()).toBe('#include')
+    await b.run('lampfield asterisk setup --yes')
+    expect(await includes()).toBe('#tryinclude')
+    expect(await b.run('lampfield asterisk status')).not.toContain('problem')
+    await follows()
+  })
+
+  test('do not disturb that is set on one server is cleared on the other, also on the keys of a second phone', async () => {
     await leadsTo(104)
     await phone(a, 104).dial('*78')
     await leadsTo(486)
-    await lamps('Custom:DND104', 'BUSY')
+    for (const lamp of ['DND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'BUSY')
     await phone(b, 104).dial('*79')
     await leadsTo(104)
-    await lamps('Custom:DND104', 'UNAVAILABLE')
+    for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'UNAVAILABLE')
+  })
+
+  test('the user panel sets the lamp of a forwarding before its key', async () => {
+    for (const [lamp, command, result] of [
+      ['BUSY', 'put CF 104 101', 101],
+      ['NOT_INUSE', 'del CF 104', 104],
+    ] as const) {
+      await a.console(`devstate change Custom:CF104 ${lamp}`)
+      await pass(200)
+      await a.console(`database ${command}`)
+      await leadsTo(result)
+    }
+  })
+
+  test('the lamp of a deleted extension goes out, and check takes the users of a pair for no mistake', async () => {
+    await a.console('devstate change Custom:DND103 BUSY')
+    await lamps('Custom:DND103', 'UNAVAILABLE')
+    await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
   })
 
   test('a forwarding is set on one server and cleared on the other, with a reboot of either in between', async () => {

@@ -23,6 +23,11 @@ export async function asteriskStatus(client: ControlClient, flags: Flags, env: N
   return { ...status, problems: [...(await diagnose(status, flags, env)), ...status.problems] }
 }
 
+/** Whether the setup must run again, for "lampfield check". */
+export async function setupAdvice(status: BridgeStatus | undefined, flags: Flags, env: NodeJS.ProcessEnv): Promise<string[]> {
+  return status?.connected === true && flags['node'] === undefined ? diagnose(status, flags, env) : []
+}
+
 /** Nothing if this user cannot ask Asterisk. */
 async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: NodeJS.ProcessEnv): Promise<string[]> {
   try {
@@ -36,7 +41,9 @@ async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: Nod
     const changes = site.draft.changes.filter(
       ({ file, before, after }) => !(isWell && file === node.file && withoutPort(before) === withoutPort(after)),
     )
-    const steps = [...changes.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`), ...modules.map((name) => `load ${name}`)]
+    // FreePBX sets the rights of all files of Asterisk at each start.
+    const lasting = changes.filter(({ before, after }) => before !== after || !site.isFreepbx)
+    const steps = [...lasting.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`), ...modules.map((name) => `load ${name}`)]
     const again = `"lampfield asterisk setup" must run${node.isSetUp ? ' again' : ''}. Its plan: ${steps.join('. ')}.`
     if (site.obstacles.length > 0) return site.obstacles
     if (steps.length > 0) return [again]
