@@ -8,7 +8,7 @@ import { LampfieldError } from '../../model/error.ts'
 /** A reload with thousands of phones ends within this time. */
 const answerMaxMs = 30_000
 /** The console cuts off the name of an endpoint here. */
-const nameMaxBytes = 52
+const nameMaxBytes = 51
 
 export interface Transport extends Address {
   readonly name: string
@@ -35,7 +35,7 @@ export interface Survey {
   /** The modules that run, such as `res_pjsip.so`. */
   readonly modules: ReadonlySet<string>
   readonly transports: readonly Transport[]
-  /** Without what follows a slash, and cut off after 52 bytes, as the console shows them. */
+  /** Without what follows a slash, and cut off after 51 bytes, as the console shows them. */
   readonly endpoints: readonly string[]
   readonly identifies: readonly Identify[]
   /** The ways in which it finds the endpoint of a request, in its order: `ip`, `username`, `anonymous`. */
@@ -83,7 +83,7 @@ export async function survey(firstMaxMs?: number): Promise<Survey> {
   const [modules, transports, endpoints, identifies, identifiers] = await Promise.all([
     rows('module show', /^(\S+\.so) .* \d+ +Running\b/gm),
     rows('pjsip show transports', /^ *Transport: +(.+?) +(\w+) +\d+ +\d+ +\[?([^\s\]]+)\]?:(\d+)/gm),
-    rows('pjsip list endpoints', /^ Endpoint: {2}([^</\n][^/\n]{0,51})/gm),
+    rows('pjsip list endpoints', /^ Endpoint: {2}([^</\n][^/\n]{0,50})/gm),
     rows('pjsip show identifies', /^ Identify: +([^<\n].*)\/(.*)((?:\n +Match: .*)*)/gm),
     rows('pjsip show identifiers', /^(\w+) *$/gm),
   ])
