@@ -16,7 +16,7 @@ import { otherEntity } from './state-message.ts'
 /** `voicemail reload` reports all mailboxes within this time. */
 const reloadMs = 250
 
-/** A report that arrives within this time after Asterisk was told a mailbox can be the older of the two. */
+/** A report that arrives within this time after Asterisk has accepted a mailbox can be the older of the two. */
 const crossingMs = 5000
 
 const empty = '0/0'
@@ -35,8 +35,8 @@ export class Mailboxes implements Exchange {
   readonly #options: MailboxesOptions
   readonly #cluster: ClusterChannel<'mwi'>
   readonly #mirror: Mirror
-  /** What Asterisk shows, as far as this is certain, and when it was told so. */
-  readonly #shown = new Map<string, { readonly value: string; readonly toldMs?: number }>()
+  /** What Asterisk shows, as far as this is certain, and when it accepted this from the node. Infinity while that is on its way. */
+  readonly #shown = new Map<string, { readonly value: string; toldMs?: number }>()
   /** Reports of a moment ago with the counts that their mailboxes had. */
   #unchanged = new Map<string, Report>()
   readonly #listening = new AbortController()
@@ -167,8 +167,10 @@ export class Mailboxes implements Exchange {
     const { newMessages, oldMessages } = countsOf(value)
     // A server that is not found yet can have a newer report of a message that waits.
     if (newMessages === 0 && !isChange && !this.#isSettled) return
-    this.#shown.set(mailbox, { value, toldMs: clock.now() })
-    link.publisher.publish(mailbox, { type: 'mailboxstate', uniqueid: mailbox, old: oldMessages, new: newMessages, eid: otherEntity })
+    const shown = { value, toldMs: Number.POSITIVE_INFINITY }
+    this.#shown.set(mailbox, shown)
+    const message = { type: 'mailboxstate', uniqueid: mailbox, old: oldMessages, new: newMessages, eid: otherEntity } as const
+    link.publisher.publish(mailbox, message, () => (shown.toldMs = clock.now()))
   }
 
   /** Whatever Asterisk counts from now on is newer than the present entry. */

@@ -166,6 +166,18 @@ test('the phone of a dead server is unavailable in Asterisk 22.11, and a Custom 
   expect([b.asterisk.hint('PJSIP/101'), b.asterisk.device('Custom:agent')]).toEqual(['UNAVAILABLE', 'UNKNOWN'])
 })
 
+test('a message that is left on an overloaded Asterisk outlasts the older count that waits for it', async () => {
+  const [cluster, a, b] = await start({ mailboxStorage: 'separate' })
+  a.asterisk.isOverloaded = true
+  a.asterisk.setMailbox('102@default', 1)
+  b.asterisk.setMailbox('101@default', 1)
+  await cluster.pass(7400)
+  a.asterisk.setMailbox('101@default', 2)
+  a.asterisk.isOverloaded = false
+  await cluster.pass(10_000)
+  expect([a, b].map(({ asterisk }) => asterisk.mailboxes.get('101@default')?.new)).toEqual([2, 2])
+})
+
 test('without a cluster key forwardings are not shared, and the node says so', async () => {
   const [cluster, a, b] = await start({ follow: ['dnd', 'forwarding'], credentials: { username: 'node', password: 'secret' } })
   a.asterisk.setSwitch('forwarding', '104', '0301')
