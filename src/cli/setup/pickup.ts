@@ -3,6 +3,11 @@ import { sectionsOfType, variableOf, variablesIn } from './asterisk-conf.ts'
 import { extensionsOf, featureOf } from './running.ts'
 import type { Site } from './site.ts'
 
+interface Trunk {
+  readonly number: string
+  readonly peer: string
+}
+
 /** Returns the dialplan, and notes where pickup cannot work. */
 export async function planPickup(site: Site, name: string): Promise<string> {
   const [code, extension] = featureOf(await extensionsOf('app-pickup')) ?? []
@@ -15,31 +20,31 @@ export async function planPickup(site: Site, name: string): Promise<string> {
 function hindrances(site: Site): string[] {
   const conf = site.conf('extensions.conf')
   const globals = new Map(variablesIn(conf, 'globals').map(({ name, value }) => [name, value]))
-  const peers = {
-    PJSIP: sectionsOfType(site.conf('pjsip.conf'), 'endpoint'),
-    IAX2: site.conf('iax.conf').sections,
-    SIP: site.conf('sip.conf').sections,
+  const trunks = internalTrunks(site, globals)
+  if (trunks.length === 0) return ['reaches no other server: give the trunk between two servers the context from-internal on both']
+  const steps = conf.sections.flatMap(({ variables }) => variables.map(({ value }) => value)).join('\n')
+  const dials = [...steps.matchAll(/dialout-trunk,(?:s,1\()?(\d+),([^,)\n]*)/g)]
+  const hasPrefix = ({ number }: Trunk): boolean => {
+    const dialled = dials.filter(([, trunk]) => trunk === number).map(([, , digits]) => digits)
+    return Boolean(globals.get(`outprefix_${number}`)) || (dialled.length > 0 && !dialled.includes('${EXTEN}'))
   }
-  const inside = [...globals].flatMap(([key, value]) => {
+  const remedy = 'it needs a route that passes the extension unchanged'
+  return trunks.filter(hasPrefix).map(({ peer }) => `uses no dial prefix, but calls over the trunk ${peer} have one: ${remedy}`)
+}
+
+/** The global OUT_3 is `IAX2/paris`, or `PJSIP` with `@paris` in OUT_3_SUFFIX. */
+function internalTrunks(site: Site, globals: ReadonlyMap<string, string>): Trunk[] {
+  const peers = new Map([
+    ['PJSIP', sectionsOfType(site.conf('pjsip.conf'), 'endpoint')],
+    ['IAX2', site.conf('iax.conf').sections],
+    ['SIP', site.conf('sip.conf').sections],
+  ])
+  return [...globals].flatMap(([key, value]) => {
     const [, number] = /^out_(\d+)$/.exec(key) ?? []
     const [driver = '', peer = globals.get(`${key}_suffix`)?.slice(1)] = value.split('/')
-    const section = Object.entries(peers)
-      .find(([each]) => each === driver)?.[1]
-      .find(({ name }) => name === peer)
-    return number !== undefined && section !== undefined && variableOf(section, 'context')?.value === 'from-internal'
-      ? [{ number, peer }]
-      : []
-  })
-  if (inside.length === 0) return ['reaches no other server: give the trunk between two servers the context from-internal on both']
-  const dials = conf.sections.flatMap(({ variables }) =>
-    variables.flatMap(({ value }) => [...value.matchAll(/dialout-trunk,(?:s,1\()?(\d+),([^,)]*)/g)]),
-  )
-  return inside.flatMap(({ number, peer }) => {
-    const dialled = dials.filter(([, trunk]) => trunk === number).map(([, , digits]) => digits)
-    const hasPrefix = Boolean(globals.get(`outprefix_${number}`)) || (dialled.length > 0 && !dialled.includes('${EXTEN}'))
-    return hasPrefix
-      ? [`uses no dial prefix, but calls over the trunk ${peer} have one: it needs a route that passes the extension unchanged`]
-      : []
+    const section = peers.get(driver)?.find(({ name }) => name === peer)
+    if (number === undefined || section === undefined) return []
+    return variableOf(section, 'context')?.value === 'from-internal' ? [{ number, peer: section.name }] : []
   })
 }
 

@@ -1,9 +1,9 @@
 /** An Asterisk while the setup plans for it: what it has loaded, a draft of its files, and what only the administrator can change. */
 import { statSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { placeText, readAsteriskConf, type AsteriskConf, type Place, type Section } from './asterisk-conf.ts'
 import { refusalOf } from '../files/disk.ts'
 import { Draft, inUtf8 } from '../files/draft.ts'
+import { placeText, readAsteriskConf, type AsteriskConf, type Place, type Section } from './asterisk-conf.ts'
 import { appended, madeLine, marked, switchedOff, unmarked } from './marks.ts'
 import type { Survey } from './running.ts'
 
