@@ -1,5 +1,7 @@
 /** The setup on Asterisk as people configure it: it works, or it changes nothing and names the line to write. */
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
+import { statSync } from 'node:fs'
 import { text } from 'node:stream/consumers'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { has } from '../machine.ts'
@@ -31,7 +33,7 @@ const realtime = (more = ''): Files => ({
   'pjsip.conf': `${udp}[retired]\ntype=endpoint\n`,
 })
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
+describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   const life = fileLifetime()
   let [server, other] = [] as unknown as [PbxServer, PbxServer]
   let hasChanSip = false
@@ -169,6 +171,13 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
     expect(await filesNow()).toBe(files)
   })
 
+  test('finds a wrong line also where the console shortens the names of the endpoint and of the log', async () => {
+    const endpoint = `${udp}[trunk-to-the-branch-office-in-frankfurt-am-main.sip.example.com]\ntype=endpoint\n`
+    await begin({ 'pjsip.conf': endpoint, 'logger.conf': '[logfiles]\nWarnings-and-errors.log => notice,warning,error\n' })
+    await write({ 'pjsip.conf': `${endpoint}direct_madia=no\n` })
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/gone after a restart[^]*direct_madia[^]*exit 1$/)
+  })
+
   test('names the lines that need a restart of Asterisk, and works with them', async () => {
     const anonymous = `${udp}[global]\ntype=global\nendpoint_identifier_order=username,anonymous,ip\n[anonymous]\ntype=endpoint\n`
     const files = { ...realtime(), 'sorcery.conf': '[res_pjsip_outbound_publish]\noutbound-publish=realtime,ps_publishes\n' }
@@ -189,7 +198,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
   test('shows its plan, asks, and says when it must run again', async () => {
     await begin({ 'pjsip.conf': transport('udp', '10.77.0.1') + phones, 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
     const files = await filesNow()
-    expect(await attempt('lampfield asterisk setup --dry-run')).toMatch(/pjsip.conf: add "#include pjsip_lampfield.conf"[^]*exit 0$/)
+    expect(await attempt('lampfield asterisk setup --dry-run')).toMatch(/pjsip.conf: add "#tryinclude pjsip_lampfield.conf"[^]*exit 0$/)
     expect(await attempt('echo n | lampfield asterisk setup')).toMatch(/Nothing was changed.\nexit 1$/)
     expect(await filesNow()).toBe(files)
     expect(await attempt('yes | lampfield asterisk setup')).toMatch(/same voicemail storage[^]*lampfield invite\nexit 0$/)
@@ -224,14 +233,54 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('the setup', () => {
     await statesFlow()
   })
 
+  test('writes no file of root that the user asterisk links to or includes, and follows the links of root', async () => {
+    await begin({})
+    const asAsterisk = (command: string): Promise<string> =>
+      server.run(`cd /etc/asterisk; setpriv --reuid asterisk --regid asterisk --clear-groups sh -c '${command}'`)
+    const target = (): Promise<string> => server.run('stat -c "%U %i" /opt/acl.conf; cat /opt/acl.conf')
+    await server.write('/opt/acl.conf', '[strict]\ntype=acl\ndeny=127.0.0.64/26\n')
+    const before = await target()
+    await asAsterisk('ln -s /opt/acl.conf pjsip_lampfield.conf')
+    await refuses(/pjsip_lampfield.conf cannot be changed: a link .* leads to \/opt\/acl.conf/)
+    await asAsterisk('rm pjsip_lampfield.conf; echo "#include /opt/acl.conf" >>pjsip.conf')
+    await refuses(/\/opt\/acl.conf cannot be changed: .* add "permit=127.0.0.70" to \[strict\]/)
+    await asAsterisk('sed -i /acl.conf/d pjsip.conf; for end in new old; do ln -s /opt/acl.conf .pjsip.conf.$end; done')
+    expect(await attempt('lampfield asterisk setup --yes && lampfield asterisk setup --undo')).toMatch(/exit 0$/)
+    expect(await target()).toBe(before)
+
+    await server.run('cd /etc/asterisk; install -m 644 pjsip.conf /opt/; ln -sf /opt/pjsip.conf .')
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    expect(await server.run('readlink /etc/asterisk/pjsip.conf; cat /opt/pjsip.conf')).toMatch(/^\/opt[^]*include pjsip_lampfield.conf$/)
+  })
+
+  test('names the line for a pjsip.conf that it cannot change, leaves one alone that has it, and hides a password', async (t) => {
+    await begin({ '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n' })
+    const file = '/etc/asterisk/pjsip.conf'
+    await server.run(`chown root: ${file}; chmod 644 ${file}; mount --bind ${file} ${file}`)
+    t.onTestFinished(async () => void (await server.run(`umount ${file}`)))
+    await refuses(/pjsip.conf cannot be changed: it is mounted as a single file.* add "#tryinclude pjsip_lampfield.conf"/)
+    await server.run(`echo '#include pjsip_lampfield.conf' >>${file}; mount -o remount,bind,ro ${file}`)
+    // Release 0.4.1 left the file open to all.
+    for (const before of ['true', 'chmod 644 /etc/asterisk/pjsip_lampfield.conf']) {
+      expect(await attempt(`${before}; lampfield asterisk setup --yes`)).toMatch(/exit 0$/)
+      expect(await server.run('stat -c "%U %a" /etc/asterisk/pjsip_lampfield.conf')).toBe('asterisk 600')
+    }
+    await statesFlow()
+  })
+
   test('restores every byte after Ctrl-C, and after a refusal that only Asterisk can explain', async () => {
     await begin({
       'sorcery.conf': '[acl]\nacl=config,firewall.conf,criteria=type=acl\n',
       'firewall.conf': '[strict]\ntype=acl\ndeny=127.0.0.64/26\n',
     })
-    const [files, objects] = [await filesNow(), await server.console('pjsip list endpoints')]
-    const isRestored = async (): Promise<void> =>
-      expect([await filesNow(), await server.console('pjsip list endpoints')]).toEqual([files, objects])
+    // Only an access control list lets Asterisk read the file.
+    const user = await server.run('cd /etc/asterisk; chown root: pjsip.conf; chmod 600 pjsip.conf; id -u asterisk')
+    const outside = `/proc/${server.pid}/root/etc/asterisk/pjsip.conf`
+    execFileSync('setfacl', ['-m', `user:${user}:r`, outside])
+    const attributes = (): string => execFileSync('getfacl', ['-np', outside], { encoding: 'utf8' }) + statSync(outside).mtimeMs
+    const now = async (): Promise<string[]> => [await filesNow(), await server.console('pjsip list endpoints'), attributes()]
+    const before = await now()
+    const isRestored = async (): Promise<void> => expect(await now()).toEqual(before)
 
     const output = text(server.spawn(['setsid', '--wait', 'sh', '-c', 'echo $$ >/root/pid; exec lampfield asterisk setup --yes']).stdout!)
     await until(async () => (await server.console('pjsip list endpoints')).includes('lampfield'))

@@ -3,9 +3,10 @@ import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client.ts'
 import { LampfieldError } from '../../model/error.ts'
 import type { Flags } from '../configuration.ts'
+import { followLogs } from './logs.ts'
 import { NodeConf } from './node-conf.ts'
 import { makePlan } from './plan.ts'
-import { followLogs, survey } from './running.ts'
+import { survey } from './running.ts'
 
 /** The node already says so if Asterisk hangs. */
 const consoleMaxMs = 5000
@@ -22,6 +23,11 @@ export async function asteriskStatus(client: ControlClient, flags: Flags, env: N
   return { ...status, problems: [...(await diagnose(status, flags, env)), ...status.problems] }
 }
 
+/** Whether the setup must run again, for "lampfield check". */
+export async function setupAdvice(status: BridgeStatus | undefined, flags: Flags, env: NodeJS.ProcessEnv): Promise<string[]> {
+  return status?.connected === true && flags['node'] === undefined ? diagnose(status, flags, env) : []
+}
+
 /** Nothing if this user cannot ask Asterisk. */
 async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: NodeJS.ProcessEnv): Promise<string[]> {
   try {
@@ -35,12 +41,14 @@ async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: Nod
     const changes = site.draft.changes.filter(
       ({ file, before, after }) => !(isWell && file === node.file && withoutPort(before) === withoutPort(after)),
     )
-    const steps = [...changes.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`), ...modules.map((name) => `load ${name}`)]
+    // FreePBX sets the rights of all files of Asterisk at each start.
+    const lasting = changes.filter(({ before, after }) => before !== after || !site.isFreepbx)
+    const steps = [...lasting.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`), ...modules.map((name) => `load ${name}`)]
     const again = `"lampfield asterisk setup" must run${node.isSetUp ? ' again' : ''}. Its plan: ${steps.join('. ')}.`
     if (site.obstacles.length > 0) return site.obstacles
     if (steps.length > 0) return [again]
     if (status?.link !== 'refused') return []
-    const quote = await followLogs(recentBytes)
+    const quote = await followLogs(site, recentBytes)
     return [...quote([node.settings.sipListen.host]), ...site.suspects]
   } catch (error) {
     if (error instanceof LampfieldError || (error as NodeJS.ErrnoException).code === 'EACCES') return []

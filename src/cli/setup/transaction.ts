@@ -1,13 +1,15 @@
 /** Applies a plan to Asterisk and its node. Either states flow both ways afterwards, or all files are as before. */
-import { existsSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import { addressText } from '../../asterisk/settings.ts'
 import type { ControlClient } from '../../control/client.ts'
 import { LampfieldError } from '../../model/error.ts'
+import { Draft } from '../files/draft.ts'
 import type { Output } from '../terminal.ts'
+import { followLogs } from './logs.ts'
 import type { Plan } from './plan.ts'
-import { asterisk, execute, followLogs, shownName, survey } from './running.ts'
+import { asterisk, execute, isCut, shownName, survey } from './running.ts'
 import type { Site } from './site.ts'
 
 /** A restarted node and a reloaded Asterisk know each other within some seconds. */
@@ -39,7 +41,7 @@ export class Transaction {
   /** Connects Asterisk with its node. Resolves with the causes of a failure, after it has restored everything. */
   async connect(plan: Plan): Promise<string[]> {
     const { host } = plan.settings.sipListen
-    const quote = await followLogs(0)
+    const quote = await followLogs(this.#site, 0)
     const held = (await this.#status().catch(() => undefined))?.sipListen
     return this.#guarded(async () => {
       // The node can hold a port that a transport of Asterisk waits for.
@@ -54,7 +56,9 @@ export class Transaction {
         causes = await this.#waitForStates(plan)
       }
       // Asterisk keeps an endpoint whose section has a wrong line, but only until it ends.
-      const retained = quote(this.#site.running.endpoints.map((name) => `object of type 'endpoint' with id '${name}' from`))
+      const retained = quote(
+        this.#site.running.endpoints.map((name) => `object of type 'endpoint' with id '${name}${isCut(name) ? '' : "' from"}`),
+      )
       if (retained.length > 0)
         return ['An endpoint would be gone after a restart of Asterisk: correct its section.', ...retained, ...quote(['at line'])]
       if (causes.length === 0) return []
@@ -87,6 +91,7 @@ export class Transaction {
     try {
       const causes = await steps().catch((error: Error) => [this.#interrupt.signal.aborted ? interrupted : error.message])
       if (causes.length > 0) await this.#rollBack(nodeRan, (error) => void causes.push(error.message))
+      else this.#site.draft.commit()
       return causes
     } finally {
       process.off('exit', restore)
@@ -119,16 +124,14 @@ export class Transaction {
     if (site.conf('acl.conf').files.some((file) => files.includes(file))) await reload('acl')
     const dialplan = site.partOf('extensions.conf')
     if (existsSync(dialplan) || files.includes(dialplan)) await asterisk('dialplan reload')
-    const roots = ['pjsip.conf', 'pjsip_wizard.conf'].map((name) => site.at(name))
     // Asterisk keeps the objects of a file that is gone, but not those of an empty one.
-    const gone = roots.filter((file) => files.includes(file) && !existsSync(file))
-    for (const file of gone) writeFileSync(file, '')
-    // It skips a reload if no file is newer. A file that a wildcard no longer finds escapes this test.
-    for (const file of roots.filter((root) => existsSync(root))) utimesSync(file, new Date(), new Date())
+    const empty = new Draft()
+    for (const file of files) if (file.startsWith(site.at('/')) && !existsSync(file)) empty.write(file, '', 'for the reload')
     try {
+      empty.apply()
       for (const module of ['res_pjsip.so', 'res_pjsip_outbound_publish.so', 'res_pjsip_publish_asterisk.so']) await reload(module)
     } finally {
-      for (const file of gone) rmSync(file)
+      empty.restore()
     }
   }
 
