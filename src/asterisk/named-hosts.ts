@@ -1,8 +1,8 @@
 /** UDP between hosts that are known by name, such as containers. Their addresses change, and the rest of the bridge sees only the names. */
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
-import { networkInterfaces } from 'node:os'
 import type { Cancel, Clock } from '../cluster/environment.ts'
+import { networkCards } from '../cluster/network/cards.ts'
 import type { Udp, UdpSocket } from './machine.ts'
 
 /** A container that is replaced has another address within seconds. */
@@ -12,7 +12,7 @@ const addressOf = async (host: string): Promise<string> => (isIP(host) > 0 ? hos
 
 /** The address of this host on the network of the peer. Docker resolves the own name to that on the first network, which can be another one. */
 function addressTowards(peer: string, named: string): string {
-  const cards = Object.values(networkInterfaces()).flatMap((infos = []) => infos.filter(({ family }) => family === 'IPv4'))
+  const cards = Object.values(networkCards()).flatMap((infos = []) => infos.filter(({ family }) => family === 'IPv4'))
   const near = cards.flatMap(({ address, cidr }) => {
     const network = new BlockList()
     network.addSubnet(address, Number(cidr?.split('/')[1] ?? 32))
