@@ -3,7 +3,8 @@ import { has } from '../test/machine.ts'
 import type { ManagerMessage } from '../test/pbx/manager.ts'
 import { plain } from '../test/pbx/plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from '../test/pbx/server.ts'
-import { cpuMs, programOf } from './cluster.ts'
+import { programOf } from './build.ts'
+import { cpuMs } from './cluster.ts'
 import type { Bench, Suite } from './suite.ts'
 
 /** How two Asterisk servers share their states, by the name of the row. */

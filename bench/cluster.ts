@@ -1,61 +1,11 @@
-/**
- * Participants on hosts of their own. The hosts are network namespaces on one switch. The bench runs in namespaces too (see the script `bench`
- * in package.json), and the kernel removes all processes, networks and files with the first process of them, whatever ends it.
- */
-import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
-import { once } from 'node:events'
-import { mkdirSync, readdirSync, readFileSync } from 'node:fs'
-import { resolve } from 'node:path'
+/** The participants of one product, each on a host of its own. */
+import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { build } from 'esbuild'
-import type { Place } from './products/product.ts'
+import { NamespaceHost, serverAddress, tls, type Host } from './host.ts'
+import type { Group, Place } from './products/product.ts'
 import type { Answer, Command } from './worker.ts'
 
-const cache = `${process.cwd()}/node_modules/.cache/lampfield-bench`
-const root = '/mnt'
-const server = '10.77.0.250'
-const tls = { certificate: `${root}/certificate.pem`, key: `${root}/key.pem` }
-/** Node's options for each worker, for example `--cpu-prof`. */
-const nodeOptions = (process.env['BENCH_NODE'] ?? '').split(' ').filter(Boolean)
-/** No command takes so long, unless the product lost something. */
-const commandMs = 180_000
-/** Hosts get new names each time, because the kernel removes the old ones a moment later. */
-let hostCount = 0
-
-const run = (command: string): void =>
-  void execFileSync(command.split(' ')[0]!, command.split(' ').slice(1), { stdio: ['ignore', 'ignore', 'pipe'] })
-
-export function prepareMachine(): void {
-  run(`mount -t tmpfs none ${root}`)
-  run('mount -t tmpfs none /run')
-  run('ip link add switch up type bridge forward_delay 0 mcast_snooping 0')
-  const key = `-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout ${tls.key}`
-  run(`openssl req -x509 ${key} -out ${tls.certificate} -subj /CN=bench -addext subjectAltName=IP:${server},DNS:localhost`)
-}
-
-/** What the built file of a checkout exports. */
-export type Built = typeof import('lampfield') & typeof import('lampfield/testing') & typeof import('../src/control/server.ts')
-
-/**
- * Builds Lampfield from a checkout, as one file with its libraries, because a process starts faster so. Returns the file. The program lies beside it:
- * see `programOf`.
- */
-export async function buildLampfield(checkout: string, name: string): Promise<string> {
-  const banner = "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)"
-  const outfile = `${cache}/${name}.mjs`
-  const common = { bundle: true, platform: 'node', format: 'esm', logLevel: 'warning' } as const
-  const whole = { ...common, external: ['classic-level'], banner: { js: banner } }
-  const contents = ['index', 'testing', 'control/server'].map((file) => `export * from './src/${file}.ts'`).join('\n')
-  await build({ ...whole, stdin: { contents, resolveDir: resolve(checkout) }, outfile })
-  await build({ ...whole, entryPoints: [`${checkout}/src/cli/main.ts`], outfile: programOf(outfile) })
-  await build({ ...common, entryPoints: ['bench/worker.ts'], packages: 'external', outfile: `${cache}/worker.mjs` })
-  return outfile
-}
-
-/** It finds `package.json` two directories above itself. */
-export const programOf = (lampfield: string): string => lampfield.replace('lampfield-bench/', 'lampfield-bench-')
-
-/** The processor time of all threads that the bench has started, daemons among them, in milliseconds. With a name, of this program only. */
+/** The processor time of all other threads in the suite's process namespace, in milliseconds. With a name, of this program only. */
 export function cpuMs(program?: string): number {
   const ofProcess = (pid: string): number[] => {
     try {
@@ -71,114 +21,20 @@ export function cpuMs(program?: string): number {
   return pids.flatMap(ofProcess).reduce((sum, ns) => sum + ns / 1e6, 0)
 }
 
-/** A host and the worker that runs on it. */
-export class Host {
-  readonly #name: string
-  readonly #isGiven: boolean
-  readonly directory: string = `${root}/host${(hostCount += 1)}`
-  #process: ChildProcess | undefined
-  readonly #calls = new Map<number, { resolve(answer: Answer): void; reject(error: Error): void }>()
-  #lastId = 0
-
-  /** Without `namespace` it is a new one on the switch. */
-  constructor(
-    readonly address: string,
-    namespace?: string,
-  ) {
-    ;[this.#name, this.#isGiven] = [namespace ?? `host${hostCount}`, namespace !== undefined]
-    mkdirSync(this.directory)
-    if (this.#isGiven) return
-    run(`ip netns add ${this.#name}`)
-    run(`ip link add ${this.#name} up master switch type veth peer name eth0 netns ${this.#name}`)
-    run(`ip -n ${this.#name} address add ${address}/24 dev eth0`)
-    run(`ip -n ${this.#name} link set lo up`)
-    run(`ip -n ${this.#name} link set eth0 up`)
-  }
-
-  get isRunning(): boolean {
-    return this.#process !== undefined
-  }
-
-  /** Starts the worker, and resolves when it accepts commands. */
-  async start(): Promise<void> {
-    const args = ['netns', 'exec', this.#name, process.execPath, '--expose-gc', ...nodeOptions, `${cache}/worker.mjs`]
-    // It leads a process group, so that its daemons end with it.
-    const child = spawn('ip', args, {
-      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
-      detached: true,
-      env: { ...process.env, NODE_EXTRA_CA_CERTS: tls.certificate },
-    })
-    this.#process = child
-    child.on('message', ({ id, answer, error }: { id: number; answer: Answer; error?: string }) => {
-      if (error === undefined) this.#calls.get(id)?.resolve(answer)
-      else this.#calls.get(id)?.reject(new Error(error))
-      this.#calls.delete(id)
-    })
-    child.on('exit', () => {
-      if (this.#process === child) this.#calls.forEach(({ reject }) => reject(new Error('the worker ended')))
-    })
-    await new Promise((resolve, reject) => this.#calls.set(0, { resolve, reject }))
-  }
-
-  tell(command: Command): Promise<Answer> {
-    const id = (this.#lastId += 1)
-    this.#process!.send({ id, command })
-    return new Promise((resolve, reject) => {
-      this.#calls.set(id, { resolve, reject })
-      setTimeout(() => reject(new Error(`${command.do} took more than ${commandMs / 1000} s`)), commandMs).unref()
-    })
-  }
-
-  /** Ends all processes of the host like kill -9. Returns the time. */
-  kill(): number {
-    const at = Number(process.hrtime.bigint()) / 1e6
-    const child = this.#process
-    this.#process = undefined
-    try {
-      if (child !== undefined) process.kill(-child.pid!, 'SIGKILL')
-    } catch {
-      // All processes of the host have already ended.
-    }
-    this.#calls.clear()
-    return at
-  }
-
-  /** Pulls the network cable, or plugs it in again. Returns the time. */
-  plug(isPlugged: boolean): number {
-    const at = Number(process.hrtime.bigint()) / 1e6
-    run(`ip link set ${this.#name} ${isPlugged ? 'master switch' : 'nomaster'}`)
-    return at
-  }
-
-  async remove(): Promise<void> {
-    // A process writes its profile when it ends by itself.
-    if (nodeOptions.length > 0 && this.#process !== undefined) {
-      this.#process.disconnect()
-      await once(this.#process, 'exit')
-      this.#process = undefined
-    }
-    this.kill()
-    if (this.#isGiven) return
-    // The kernel removes the namespace only a moment later. Until then the host would answer for its address.
-    run(`ip link delete ${this.#name}`)
-    run(`ip netns delete ${this.#name}`)
-  }
-}
-
 /** Participants of one product, with numbers from 0. */
 export class Cluster {
-  readonly hosts: Host[]
   readonly #server: Host | undefined
+  readonly #group: Group | undefined
 
   /** `lampfield` is a file that `buildLampfield` returned. */
   constructor(
     readonly product: string,
     readonly lampfield: string,
-    hosts: number | Host[],
-    hasServer = false,
+    readonly hosts: readonly Host[],
+    { hasServer = false, group }: { readonly hasServer?: boolean; readonly group?: Group } = {},
   ) {
-    this.hosts = Array.isArray(hosts) ? hosts : Array.from({ length: hosts }, (_, number) => new Host(`10.77.0.${number + 1}`))
-    if (hasServer) this.#server = new Host(server)
+    if (hasServer) this.#server = new NamespaceHost(serverAddress)
+    this.#group = group
   }
 
   /** Starts the participants with these numbers, or all, and waits until all see each other. */
@@ -219,15 +75,24 @@ export class Cluster {
   }
 
   /** Resolves with the time at which the last of these participants sees the value. */
-  async expect(key: string, value: string | undefined, numbers: readonly number[]): Promise<number> {
-    const answers = await Promise.all(numbers.map((number) => this.hosts[number]!.tell({ do: 'expect', key, value })))
-    return Math.max(...answers.map(({ at }) => at))
+  expect(key: string, value: string | undefined, numbers: readonly number[]): Promise<number> {
+    return this.#last({ do: 'expect', key, value }, numbers)
   }
 
   /** Resolves with the time at which the last of these participants has seen so many keys of storms. */
-  async count(keys: number, numbers: readonly number[] = [...this.hosts.keys()]): Promise<number> {
-    const answers = await Promise.all(numbers.map((number) => this.hosts[number]!.tell({ do: 'count', keys })))
-    return Math.max(...answers.map(({ at }) => at))
+  count(keys: number, numbers?: readonly number[]): Promise<number> {
+    return this.#last({ do: 'count', keys }, numbers)
+  }
+
+  /** Each of these participants gives its own keys the value of this round. Resolves with the time at which the first one began. */
+  async fill(round: number, keys: number, numbers: readonly number[] = [...this.hosts.keys()]): Promise<number> {
+    const answers = await Promise.all(numbers.map((number) => this.hosts[number]!.tell({ do: 'fill', round, keys, first: number * keys })))
+    return Math.min(...answers.map(({ at }) => at))
+  }
+
+  /** Resolves with the time at which the last of these participants shows the value of this round for exactly so many keys. */
+  agree(round: number, keys: number, numbers?: readonly number[]): Promise<number> {
+    return this.#last({ do: 'agree', round, keys }, numbers)
   }
 
   /** Of each running participant. */
@@ -236,12 +101,23 @@ export class Cluster {
     return Promise.all(running.map((host) => host.tell({ do: 'usage' }) as Promise<Required<Answer>>))
   }
 
+  /** The sum over all running participants. */
+  async total(what: 'suspicions' | 'losses' | 'accepted' | 'connections'): Promise<number> {
+    return (await this.usages()).reduce((sum, each) => sum + each[what], 0)
+  }
+
   async stop(): Promise<void> {
     for (const host of [...this.hosts, this.#server]) await host?.remove()
   }
 
+  async #last(command: Command, numbers: readonly number[] = [...this.hosts.keys()]): Promise<number> {
+    const answers = await Promise.all(numbers.map((number) => this.hosts[number]!.tell(command)))
+    return Math.max(...answers.map(({ at }) => at))
+  }
+
   #place(host: Host, number: number): Place {
     const { address, directory } = host
-    return { number, address, addresses: this.hosts.map((each) => each.address), server, directory, tls, lampfield: this.lampfield }
+    const [addresses, ports] = [this.hosts.map((each) => each.address), this.hosts.map((each) => each.port)]
+    return { number, address, addresses, ports, server: serverAddress, directory, tls, lampfield: this.lampfield, group: this.#group }
   }
 }

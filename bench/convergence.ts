@@ -1,85 +1,135 @@
-/** How long nodes take to become equal, and how many bytes they receive for it. These suites run in virtual time, so they show the protocol and not the machine. */
+/** How long nodes take to converge, and how many bytes they receive for it. These suites are simulated, so they show the protocol and not the machine. */
+import { setImmediate } from 'node:timers/promises'
 import type { VirtualCluster } from 'lampfield/testing'
-import type { Built } from './cluster.ts'
-import type { Bench, Suite } from './suite.ts'
+import type { Built } from './build.ts'
+import { group } from './measures.ts'
+import type { Bench, Question, Suite } from './suite.ts'
 
-const keysPerNode = 10
+/** One point of a curve. */
+interface Scene {
+  readonly nodes: number
+  readonly keys: number
+  readonly lossPercent: number
+}
 
-async function startCluster(bench: Bench, count: number): Promise<VirtualCluster> {
-  const cluster = new ((await import(bench.lampfield)) as Built).VirtualCluster({ seed: 1 })
-  await cluster.add(count)
+/** What the curves have in common. Each varies one thing. */
+const sceneOf = ({ nodes, keys = 10, lossPercent }: Question): Scene => ({
+  nodes: nodes?.[0] ?? 10,
+  keys,
+  lossPercent: lossPercent?.[0] ?? 0,
+})
+
+const lossModel = 'Loss model: a gossip message is lost for good and anti-entropy repairs it, whereas TCP would retransmit it'
+
+function networkOf(question: Question): string {
+  const { lossPercent } = sceneOf(question)
+  const network = lossPercent === 0 ? 'A message takes 0.2 to 2.2 ms' : `${lossPercent} % of the messages are lost. ${lossModel}`
+  return `${network}. Seed ${question.seed}`
+}
+
+/** Large clusters take long to simulate, and their rounds differ little. */
+const roundsFor = ({ nodes }: Scene, rounds: number): number => (nodes > 30 ? 1 : rounds)
+
+async function startCluster(bench: Bench, { nodes, lossPercent }: Scene): Promise<VirtualCluster> {
+  const cluster = new ((await import(bench.lampfield)) as Built).VirtualCluster({ seed: bench.question.seed })
+  await cluster.add(nodes)
   await cluster.settle(60_000)
   await cluster.pass(5000)
+  cluster.hub.loss = lossPercent / 100
   return cluster
 }
 
-/** Each node gives all its keys the state of this round. */
-function change({ servers }: VirtualCluster, round: number): void {
-  for (const { node, name } of servers)
-    for (let key = 0; key < keysPerNode; key += 1) void node.set('device_state', `${name}/${key}`, round % 2 === 0 ? 'INUSE' : 'RINGING')
+/** Each node gives all its keys the state of this round. Returns these entries. */
+function change({ servers }: VirtualCluster, keys: number, round: number): { keys: string[]; value: string } {
+  const value = (['INUSE', 'RINGING', 'BUSY'] as const)[round % 3]!
+  const changed = servers.flatMap(({ node, name }) =>
+    Array.from({ length: keys }, (_, number) => {
+      void node.set('device_state', `${name}/${number}`, value)
+      return `${name}/${number}`
+    }),
+  )
+  return { keys: changed, value }
 }
 
-/** Adds the time from now until all nodes show what all have set, and the bytes of this time. */
-async function measure(bench: Bench, cluster: VirtualCluster, row: string): Promise<void> {
+/** Adds the time from now until all nodes show these entries, and the bytes of this time. */
+async function measure(bench: Bench, cluster: VirtualCluster, row: string, { keys, value }: ReturnType<typeof change>): Promise<void> {
   const nodes = cluster.servers.map(({ node }) => node)
   const bytes = (): number => nodes.reduce((sum, node) => sum + node.stats()['bytes_in']!, 0)
-  const wanted = cluster.servers.flatMap(({ node, name }) => node.list('device_state', `${name}/*`))
   const before = bytes()
   let behind = nodes
   const areEqual = (): boolean =>
-    (behind = behind.filter((node) => wanted.some(({ key, value }) => node.get('device_state', key) !== value))).length === 0
+    (behind = behind.filter((node) => keys.some((key) => node.get('device_state', key) !== value))).length === 0
   const ms = await cluster.until(areEqual, 120_000, 0.5)
-  if (ms === undefined) return bench.leaveOut(row, 'the nodes were not equal within 120 s')
-  bench.add('until all are equal (ms)', row, ms)
-  bench.add('received by each node meanwhile (kB)', row, (bytes() - before) / nodes.length / 1000)
+  // Simulated time never returns to the event loop, where this process learns that the bench was killed.
+  await setImmediate()
+  if (ms === undefined) return bench.leaveOut(`a round of ${row}`, 'the nodes did not converge within 120 s')
+  bench.add('time to converge (ms)', row, ms)
+  bench.add('received by each node (kB)', row, (bytes() - before) / nodes.length / 1000)
 }
 
-async function rounds(bench: Bench, cluster: VirtualCluster, row: string, count: number): Promise<void> {
-  bench.progress(row)
-  for (let round = 0; round < count; round += 1) {
-    change(cluster, round)
-    await measure(bench, cluster, row)
-    await cluster.pass(1000 + 1000 * cluster.random())
+/** A suite with a row for each point. */
+function curve(
+  title: (scene: Scene, question: Question) => string,
+  pointsOf: (question: Question) => readonly number[],
+  unit: string,
+  measurePoint: (bench: Bench, row: string, scene: Scene, point: number) => Promise<void>,
+): Suite {
+  return {
+    title: (question) => title(sceneOf(question), question),
+    network: 'simulated',
+    rows: (question) => pointsOf(question).map((point) => `${point} ${unit}`),
+    isCurve: true,
+    async run(bench) {
+      for (const point of pointsOf(bench.question)) {
+        bench.progress(`${point} ${unit}`)
+        await measurePoint(bench, `${point} ${unit}`, sceneOf(bench.question), point)
+      }
+    },
   }
 }
 
-export const convergence: Suite = {
-  title: `Each node changes ${keysPerNode} keys at the same moment, in virtual time. A message takes 0.2 to 2.2 ms, and work takes no time`,
-  isCurve: true,
-  async run(bench) {
-    for (const count of [3, 10, 30, 100, 200]) await rounds(bench, await startCluster(bench, count), `${count} nodes`, count > 30 ? 1 : 9)
-  },
+async function bursts(bench: Bench, row: string, scene: Scene, rounds: number): Promise<void> {
+  const cluster = await startCluster(bench, scene)
+  for (let round = 0; round < roundsFor(scene, rounds); round += 1) {
+    if (round > 0) await cluster.pass(1000 + 1000 * cluster.random())
+    await measure(bench, cluster, row, change(cluster, scene.keys, round))
+  }
 }
 
-export const packetLoss: Suite = {
-  title: 'The same with 10 nodes on a network that loses packets. A gossip message is lost with its packet, which TCP would send again',
-  isCurve: true,
-  async run(bench) {
-    for (const percent of [0, 0.2, 1, 2, 5, 10, 20]) {
-      const cluster = await startCluster(bench, 10)
-      cluster.hub.loss = percent / 100
-      await rounds(bench, cluster, `${percent} %`, 21)
-    }
-  },
-}
+export const convergence: Suite = curve(
+  ({ keys }, question) => `Each node changes ${group(keys)} keys at the same moment. ${networkOf(question)}`,
+  ({ nodes, isQuick }) => nodes ?? (isQuick ? [3, 10, 30, 100] : [3, 10, 30, 100, 200]),
+  'nodes',
+  (bench, row, scene, nodes) => bursts(bench, row, { ...scene, nodes }, 9),
+)
 
-export const cuts: Suite = {
-  title: 'A cut separates 5 nodes from 5 others, and each changes its keys every 10 s. From the end of the cut, in virtual time',
-  isCurve: true,
-  async run(bench) {
-    for (const seconds of [1, 10, 60, 600]) {
-      bench.progress(`${seconds} s`)
-      const cluster = await startCluster(bench, 10)
-      for (let [time, round] = [0, 0]; time < 5; time += 1) {
-        cluster.hub.partition(cluster.servers.slice(0, 5).map(({ name }) => name))
-        for (let left = seconds; left > 0; left -= 10) {
-          change(cluster, (round += 1))
-          await cluster.pass(1000 * Math.min(10, left))
-        }
-        cluster.hub.heal()
-        await measure(bench, cluster, `${seconds} s`)
-        await cluster.pass(10_000 + 1000 * cluster.random())
+export const packetLoss: Suite = curve(
+  ({ nodes, keys }, { seed }) => `Each of ${nodes} nodes changes ${group(keys)} keys at the same moment. ${lossModel}. Seed ${seed}`,
+  ({ lossPercent }) => lossPercent ?? [0, 0.2, 1, 2, 5, 10, 20],
+  '% loss',
+  (bench, row, scene, lossPercent) => bursts(bench, row, { ...scene, lossPercent }, 21),
+)
+
+export const cuts: Suite = curve(
+  ({ nodes, keys }, question) =>
+    `A partition splits ${nodes} nodes in half, and each changes ${group(keys)} keys every 10 s. Times are from its end. ${networkOf(question)}`,
+  ({ partitionSeconds }) => partitionSeconds ?? [1, 10, 60, 600],
+  's partition',
+  async (bench, row, scene, seconds) => {
+    const cluster = await startCluster(bench, scene)
+    // The longest partitions take most of the time of a run.
+    const times = roundsFor(scene, bench.question.isQuick && seconds > 60 ? 1 : 5)
+    for (let time = 0; time < times; time += 1) {
+      if (time > 0) await cluster.pass(10_000 + 1000 * cluster.random())
+      cluster.hub.partition(cluster.servers.slice(0, scene.nodes / 2).map(({ name }) => name))
+      let changed!: ReturnType<typeof change>
+      for (let left = seconds; left > 0; left -= 10) {
+        // The last state differs from that before the partition, so an old copy cannot pass for a new one.
+        changed = change(cluster, scene.keys, time + Math.ceil(left / 10))
+        await cluster.pass(1000 * Math.min(10, left))
       }
+      cluster.hub.heal()
+      await measure(bench, cluster, row, changed)
     }
   },
-}
+)

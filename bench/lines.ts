@@ -3,7 +3,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Lan } from '../test/lan.ts'
 import { addRouter, Line, type LineOptions } from '../test/line.ts'
 import { has } from '../test/machine.ts'
-import { Cluster, Host } from './cluster.ts'
+import { Cluster } from './cluster.ts'
+import { NamespaceHost } from './host.ts'
 import type { Bench, Suite } from './suite.ts'
 
 const officeAddress = '10.77.0.1'
@@ -17,7 +18,10 @@ async function withLine(bench: Bench, options: LineOptions, measure: Measure): P
   const life = { onTestFinished: (end: (typeof ends)[number]) => void ends.push(end) }
   const { hosts } = new Lan(life, 2)
   const line = await Line.open(life, addRouter(hosts), options)
-  const cluster = new Cluster('Lampfield', bench.lampfield, [new Host(officeAddress, hosts[0]), new Host(line.address, line.host)])
+  const cluster = new Cluster('Lampfield', bench.lampfield, [
+    new NamespaceHost(officeAddress, hosts[0]),
+    new NamespaceHost(line.address, line.host),
+  ])
   await cluster.start([0])
   await measure(cluster, line, () => line.backUp(life, hosts[0]!, officeAddress))
   await cluster.stop()
@@ -36,14 +40,10 @@ async function disturbed(bench: Bench, row: string, options: LineOptions, event:
     for (const value of ['INUSE', 'RINGING', 'INUSE', 'RINGING', 'INUSE']) {
       const seen = cluster.expect('Single', value, [0]).catch(() => Number.POSITIVE_INFINITY)
       const { at } = await cluster.hosts[1]!.tell({ do: 'set', key: 'Single', value })
-      bench.add('delay of a lamp (ms)', row, (await Promise.race([seen, sleep(20_000, at + 20_000)])) - at)
+      bench.add('delay of a change (ms)', row, (await Promise.race([seen, sleep(20_000, at + 20_000)])) - at)
       await sleep(500)
     }
-    bench.add(
-      'flickers',
-      row,
-      (await cluster.usages()).reduce((sum, { losses }) => sum + losses, 0),
-    )
+    bench.add('flickers', row, await cluster.total('losses'))
   })
 }
 
@@ -60,7 +60,7 @@ async function join(bench: Bench, kbitPerSecond: number): Promise<void> {
 }
 
 export const lines: Suite = {
-  title: 'A head office and a branch, behind a line with 40 ms of round trip. A flicker is a lamp that disappears at one of them',
+  title: 'A head office and a branch, on a WAN link with a round trip of 40 ms. A flicker is a state that disappears at one of them',
   async run(bench) {
     if (!has('root', 'ip', 'perl')) return bench.leaveOut('lines', 'it needs ip and perl')
     const outage = (seconds: number): Promise<void> =>
@@ -71,7 +71,7 @@ export const lines: Suite = {
       })
     bench.progress('idle, outages and a backup')
     await Promise.all([
-      disturbed(bench, 'an idle line', {}, async () => {}),
+      disturbed(bench, 'an idle link', {}, async () => {}),
       outage(5),
       outage(10),
       disturbed(

@@ -1,127 +1,165 @@
-/** Measures Lampfield, and other products beside it, on hosts that exist only while it runs. See README.md in this folder. */
-import { execFileSync } from 'node:child_process'
+/** Runs the chosen suites one after the other, and prints and stores their figures. See README.md in this folder. */
+import { spawn, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
-import { parseArgs } from 'node:util'
-import { buildLampfield, prepareMachine } from './cluster.ts'
+import { join } from 'node:path'
+import { buildLampfield } from './build.ts'
+import { killGroup } from './host.ts'
+import { git, readOptions, refuse } from './options.ts'
 import { products } from './products.ts'
-import { leftOutOf, plotOf, tableOf, writeReadme, type Result } from './report.ts'
+import { dataOf, leftOutOf, pageOf, plotOf, resultOf, RowPrinter, tableOf, writeReadme, type Result } from './report.ts'
+import type { Job, Report } from './runner.ts'
+import type { Suite } from './suite.ts'
 import { suites } from './suites.ts'
 
-// The first process of a process namespace ignores signals unless it handles them. With its end the kernel ends all others.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => process.exit(130))
-// When a participant fails, all waits for it are rejected. The first one is reported.
-process.on('unhandledRejection', () => {})
-
-const usage = `npm run bench -- [options]
-
-  --only SUITE         only this suite: ${Object.keys(suites).join(', ')}
-  --product NAME       compare only with this product: ${Object.keys(products).join(', ')}
-  --rounds N           repeat each suite N times (default 1)
-  --against CHECKOUT   measure the Lampfield of another checkout by turns with this one
-  --readme             write the figures into bench/README.md: of all suites, or of those in --only
-  --help               print this text
-
---only and --product can be given several times.
-`
-
-function readOptions() {
-  try {
-    return parseArgs({
-      options: {
-        only: { type: 'string', multiple: true },
-        product: { type: 'string', multiple: true, default: Object.keys(products) },
-        rounds: { type: 'string', default: '1' },
-        against: { type: 'string' },
-        readme: { type: 'boolean', default: false },
-        help: { type: 'boolean', short: 'h', default: false },
-      },
-    }).values
-  } catch (error) {
-    fail(`${(error as Error).message}\n\n${usage}`)
-  }
-}
-
 const options = readOptions()
-if (options.help) {
-  process.stdout.write(usage)
-  process.exit()
-}
-if (!/^[1-9]\d*$/.test(options.rounds)) fail(`--rounds is "${options.rounds}": use a number from 1`)
+const { question, against, out } = options
+const revision = git('rev-parse', '--short', 'HEAD') ?? 'unknown'
+const machine = `${cpus().length} cores, ${cpus()[0]?.model.trim()}, Node ${process.version}, revision ${revision}`
+const load = (): string => loadavg()[0]!.toFixed(1)
 
-/** Stops with a sentence when there is no such name. */
-function pick<Value>(from: Readonly<Record<string, Value>>, names: readonly string[]): [string, Value][] {
-  return names.map((name) => {
-    const value = from[name]
-    if (value === undefined) fail(`there is no "${name}": use one of ${Object.keys(from).join(', ')}`)
-    return [name, value]
+/** The kernel removes all processes, networks and mounts of these namespaces with their first process, whatever ends it. */
+const unshare = [
+  ...(process.getuid?.() === 0 ? [] : ['--map-root-user']),
+  ...'--mount --net --pid --fork --kill-child --mount-proc'.split(' '),
+]
+/** Only root has the tools for networks on its path. */
+const env = { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin:/sbin` }
+
+/** On a terminal, the last line says what is running, until the next text replaces it. */
+const eraseLine = process.stderr.isTTY ? '\r\u001B[K' : ''
+function print(text: string): void {
+  process.stderr.write(eraseLine)
+  ;(options.json ? process.stderr : process.stdout).write(`${text}\n`)
+}
+
+/** Why this machine cannot run a suite. */
+function obstacleTo({ network, needs = [] }: Suite): string | undefined {
+  if (network !== undefined) return undefined
+  const works = (program: string, ...args: readonly string[]): boolean => spawnSync(program, args, { env }).status === 0
+  if (!works('unshare', ...unshare, 'ip', 'link', 'add', 'switch', 'type', 'bridge'))
+    return 'it needs Linux network namespaces: unshare, ip, and root or user namespaces'
+  const missing = ['openssl', ...needs].filter((command) => !works('sh', '-c', 'command -v "$0"', command))
+  return missing.length > 0 ? `it needs ${missing.join(' and ')}` : undefined
+}
+
+/** Resolves with the reason if the suite fails. All its processes are killed when it ends, and when this process exits. */
+function runJob(job: Job, onReport: (report: Exclude<Report, { is: 'end' }>) => void): Promise<string | undefined> {
+  const node = [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'runner.ts')]
+  const [program, ...args] = suites[job.suite]!.network === undefined ? ['unshare', ...unshare, ...node] : node
+  const runner = spawn(program!, args, { stdio: ['ignore', process.stderr, process.stderr, 'ipc'], detached: true, env })
+  const kill = (): void => killGroup(runner)
+  process.prependListener('exit', kill)
+  runner.send(job)
+  return new Promise<string | undefined>((resolve) => {
+    runner.on('message', (report: Report) => (report.is === 'end' ? resolve(report.error) : onReport(report)))
+    runner.on('exit', (code, signal) => resolve(`its process exited with ${signal ?? code}`))
+  }).finally(() => {
+    kill()
+    process.off('exit', kill)
   })
 }
 
-function fail(sentence: string): never {
-  process.stderr.write(`${sentence}\n`)
-  process.exit(2)
+/** The products that are installed. The others are left out of the result. */
+function installed({ leftOut }: Result): string[] {
+  return options.products.filter((name) => {
+    const missing = Object.entries(products[name]!.files ?? {}).flatMap(([file, debianPackage]) => (existsSync(file) ? [] : debianPackage))
+    if (missing.length > 0) leftOut.set(name, `it is not installed (apt install ${missing.join(' ')})`)
+    return missing.length === 0
+  })
 }
 
-if (options.readme && options.against !== undefined) fail('--readme tells the figures of this checkout: leave out --against')
+const results: Result[] = []
+const obstacles = new Map(options.suites.map((name) => [name, obstacleTo(suites[name]!)]))
+const stepsOf = (name: string): number => (obstacles.get(name) === undefined ? (suites[name]!.rows?.(question).length ?? 1) : 0)
+const stepCount = options.suites.reduce((sum, name) => sum + stepsOf(name), 0) * options.rounds * (against === undefined ? 1 : 2)
+let stepsDone = 0
 
-const git = (...args: readonly string[]): string => execFileSync('git', args, { encoding: 'utf8' }).trim()
-if (options.readme && git('status', '--porcelain', 'src', 'package-lock.json') !== '')
-  fail('bench/README.md tells the figures of one revision: commit the changes in src first')
-const machine = `${cpus().length} cores, ${cpus()[0]?.model.trim()}, Node ${process.version}, revision ${git('rev-parse', '--short', 'HEAD')}`
-const startedAt = Date.now()
-const print = (text: string): void => void process.stdout.write(`${text}\n`)
-const progress = (text: string): void =>
-  void process.stderr.write(`${String(Math.round((Date.now() - startedAt) / 1000)).padStart(4)} s  ${text}\n`)
-
-// Each of these takes minutes.
-const unusual = options.readme ? [] : ['asterisk', 'names', 'scale', 'convergence']
-const selected = pick(suites, options.only ?? Object.keys(suites).filter((name) => !unusual.includes(name)))
-const compared = pick(products, options.product).filter(([name, { files = {} }]) => {
-  const missing = Object.entries(files).filter(([file]) => !existsSync(file))
-  if (missing.length > 0)
-    print(`Left out: ${name}, because it is not installed (apt install ${missing.map(([, debianPackage]) => debianPackage).join(' ')})`)
-  return missing.length === 0
-})
-
-print(`${machine}, load before: ${loadavg()[0]!.toFixed(1)}`)
-prepareMachine()
-const builds = new Map([['', await buildLampfield('.', 'lampfield')]])
-if (options.against !== undefined) builds.set(` (${options.against})`, await buildLampfield(options.against, 'other'))
-
-const folder = '.artifacts/bench'
-mkdirSync(folder, { recursive: true })
-for (const [name, suite] of selected) {
-  const result: Result = {
-    name,
-    title: suite.title,
-    about: suite.about ?? {},
-    isCurve: suite.isCurve ?? false,
-    figures: new Map(),
-    leftOut: new Map(),
-  }
-  for (let round = 0; round < Number(options.rounds); round += 1) {
+/** Returns whether it ran to its end. `builds` has the built files by the label of their rows. */
+async function runSuite(result: Result, builds: ReadonlyMap<string, string>): Promise<boolean> {
+  const { name } = result
+  const rows = suites[name]!.rows?.(question)
+  const labelled = rows?.flatMap((row) => [...builds.keys()].map((label) => row + label))
+  const printer = labelled && new RowPrinter(result, labelled, stepCount)
+  const compared = name === 'versus' ? installed(result) : []
+  for (let round = 0; round < options.rounds; round += 1) {
     // By turns, so that both builds meet the same load of the machine.
     for (const [label, lampfield] of builds) {
-      await suite.run({
-        lampfield,
-        // The other products do not depend on the checkout.
-        products: compared.filter(([product]) => label === '' || product.startsWith('Lampfield')),
-        progress: (text) => progress(`${name}: ${text}${label}`),
-        leaveOut: (product, reason) => result.leftOut.set(product + label, reason),
-        add(measure, row, ...samples) {
-          const rows = result.figures.get(measure) ?? new Map<string, number[]>()
-          result.figures.set(measure, rows.set(row + label, [...(rows.get(row + label) ?? []), ...samples]))
-        },
+      let current: { readonly step: number; readonly row: string } | undefined
+      const printRow = (): void => current && printer?.linesOf(current.step, current.row).forEach(print)
+      // The other products do not depend on the checkout.
+      const job = { suite: name, lampfield, products: compared.filter((each) => label === '' || each.startsWith('Lampfield')), question }
+      const error = await runJob(job, (report) => {
+        if (report.is === 'left out') result.leftOut.set(report.what + label, report.reason)
+        else if (report.is === 'samples') {
+          const [byRow, row] = [result.figures.get(report.measure) ?? new Map<string, number[]>(), report.row + label]
+          result.figures.set(report.measure, byRow.set(row, [...(byRow.get(row) ?? []), ...report.samples]))
+        } else {
+          printRow()
+          current = { step: stepsDone + 1 + (rows?.indexOf(report.text) ?? 0), row: report.text + label }
+          const line = `step ${current.step} of ${stepCount}, ${name}: ${current.row}`
+          if (process.stderr.isTTY) process.stderr.write(eraseLine + line.slice(0, process.stderr.columns - 1))
+          else if (rows === undefined) process.stderr.write(`${line}\n`)
+        }
       })
+      printRow()
+      stepsDone += stepsOf(name)
+      if (error === undefined) continue
+      result.leftOut.set(`the rest of ${name}${label}`, `it failed: ${error}`)
+      return false
     }
   }
-  const figures = Object.fromEntries([...result.figures].map(([measure, rows]) => [measure, Object.fromEntries(rows)]))
-  writeFileSync(`${folder}/${name}.json`, JSON.stringify({ name, title: suite.title, machine, figures }))
-  writeFileSync(`${folder}/${name}.svg`, plotOf(result))
-  print(`\n${suite.title}\n\n${tableOf(result)}`)
-  for (const sentence of leftOutOf(result)) print(`\n${sentence}`)
-  if (options.readme) writeReadme(result, `${machine}, load ${loadavg()[0]!.toFixed(1)}`)
+  return true
 }
-print(`\nEvery sample and a plot of each suite: ${folder}`)
-process.exit()
+
+/** Prints what is not printed yet, and writes the files of a suite. */
+function close(result: Result): void {
+  const hasFigures = result.figures.size > 0
+  if (hasFigures && suites[result.name]!.rows === undefined) print(tableOf(result))
+  for (const sentence of leftOutOf(result)) print(sentence)
+  results.push(result)
+  if (!hasFigures) return
+  writeFileSync(join(out, `${result.name}.json`), JSON.stringify({ machine, ...dataOf(result) }))
+  writeFileSync(join(out, `${result.name}.svg`), plotOf(result))
+}
+
+let isEnding = false
+function end(code: number): void {
+  isEnding = true
+  writeFileSync(join(out, 'index.html'), pageOf(results, machine))
+  print(`\nTables and plots: ${join(out, 'index.html')}`)
+  const json = options.json ? `${JSON.stringify({ machine, isComplete: code === 0, suites: results.map(dataOf) })}\n` : ''
+  // A pipe takes a long text in parts.
+  process.stdout.write(json, () => process.exit(code))
+}
+
+try {
+  mkdirSync(out, { recursive: true })
+} catch (error) {
+  refuse(`--out is ${JSON.stringify(out)}: ${(error as Error).message}`)
+}
+let running: Result | undefined
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+  process.on(signal, () => {
+    // npm passes on the signal that the terminal has sent too.
+    if (isEnding) return
+    running?.leftOut.set(`the rest of ${running.name}`, 'the run was stopped')
+    if (running !== undefined) close(running)
+    end(130)
+  })
+// The reader of a pipe has gone, or the terminal.
+for (const stream of [process.stdout, process.stderr]) stream.on('error', () => process.exit(1))
+
+print(`${machine}, load before: ${load()}`)
+const builds = new Map([['', await buildLampfield('.', 'lampfield')]])
+if (against !== undefined) builds.set(` (${against})`, await buildLampfield(against, 'other'))
+let hasFailed = false
+for (const [name, obstacle] of obstacles) {
+  const result = (running = resultOf(name, suites[name]!, question))
+  print(`\n${result.title}.\n`)
+  if (obstacle !== undefined) result.leftOut.set(name, obstacle)
+  else if (!(await runSuite(result, builds))) hasFailed = true
+  else if (options.readme && result.figures.size > 0) writeReadme(result, `${machine}, load ${load()}`)
+  close(result)
+}
+end(hasFailed ? 1 : 0)

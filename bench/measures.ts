@@ -1,6 +1,7 @@
 /** The measurements that several suites make on running participants. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from './cluster.ts'
+import { NamespaceHost } from './host.ts'
 import type { Bench } from './suite.ts'
 
 export const group = (count: number): string => count.toLocaleString('en')
@@ -15,7 +16,7 @@ export async function withNodes(
   measure: (cluster: Cluster) => Promise<void>,
   running?: readonly number[],
 ): Promise<void> {
-  const cluster = new Cluster('Lampfield', bench.lampfield, count)
+  const cluster = new Cluster('Lampfield', bench.lampfield, NamespaceHost.several(count))
   await cluster.start(running)
   await sleep(restMs)
   await measure(cluster)
@@ -50,6 +51,12 @@ export async function singleChanges(cluster: Cluster, count: number, afterMs?: n
 export async function warmUp(cluster: Cluster): Promise<void> {
   const changes = 2000
   await cluster.hosts[0]!.tell({ do: 'change', key: 'Warm', changes, pauseMs: 4 })
+}
+
+/** All participants change so many keys at the same moment. From then until each shows all changes. */
+export async function changeAll(cluster: Cluster, round: number, keys: number): Promise<number> {
+  const [agreedAt, at] = await Promise.all([cluster.agree(round, keys * cluster.hosts.length), cluster.fill(round, keys)])
+  return agreedAt - at
 }
 
 /** Changes per second, from the first one until all participants show the last one. */

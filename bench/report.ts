@@ -1,20 +1,39 @@
-/** The figures of a run as tables, as plots, and in the two README files. */
+/** The figures of a run as tables, as plots, as a page, and in the two README files. */
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
+import type { Question, Suite } from './suite.ts'
 
 /** The samples of a suite. */
 export interface Result {
   readonly name: string
+  /** It begins with whether the nodes are real or simulated. */
   readonly title: string
-  /** Columns of text: what a reader must know to compare the rows. */
-  readonly about: Readonly<Record<string, (row: string) => string>>
-  /** Its rows are points on a curve. */
+  readonly network: keyof typeof networks
+  readonly about: NonNullable<Suite['about']>
   readonly isCurve: boolean
   /** By measure, which is a column, and by row. */
   readonly figures: Map<string, Map<string, number[]>>
   /** What could not be measured, with the reason. */
   readonly leftOut: Map<string, string>
 }
+
+const networks = { simulated: 'Simulated clock and network', loopback: 'Real nodes on loopback', namespaces: 'Real, in network namespaces' }
+
+/** It has no samples yet. */
+export function resultOf(name: string, suite: Suite, question: Question): Result {
+  const { network = 'namespaces', about = {}, isCurve = false } = suite
+  const title = `${networks[network]}. ${typeof suite.title === 'string' ? suite.title : suite.title(question)}`
+  return { name, title, network, about, isCurve, figures: new Map(), leftOut: new Map() }
+}
+
+/** For JSON. */
+export const dataOf = ({ name, title, network, figures, leftOut }: Result): object => ({
+  name,
+  title,
+  network,
+  figures: Object.fromEntries([...figures].map(([measure, rows]) => [measure, Object.fromEntries(rows)])),
+  leftOut: Object.fromEntries(leftOut),
+})
 
 const rowsOf = ({ figures }: Result): string[] => [...new Set([...figures.values()].flatMap((rows) => [...rows.keys()]))]
 
@@ -31,31 +50,91 @@ function summary(samples: readonly number[] = []): string {
   return low === high ? median! : `${median} (${low} to ${high})`
 }
 
-/** A table in Markdown, which is also readable in a terminal. */
-export function tableOf(result: Result): string {
+/** The head of a table, and its rows. */
+function cellsOf(result: Result): string[][] {
   const { about, figures } = result
-  return markdown([
+  return [
     ['', ...figures.keys(), ...Object.keys(about)],
     ...rowsOf(result).map((row) => [
       row,
       ...[...figures.values()].map((rows) => summary(rows.get(row))),
       ...Object.values(about).map((column) => column(row)),
     ]),
-  ])
+  ]
 }
 
-function markdown([head = [], ...body]: readonly (readonly string[])[]): string {
+/** A table in Markdown, which is also readable in a terminal. */
+export function tableOf(result: Result): string {
+  const [head = [], ...body] = cellsOf(result)
   const widths = head.map((_, column) => Math.max(3, ...[head, ...body].map((row) => row[column]!.length)))
   const line = (cells: readonly string[]): string => `| ${cells.map((cell, column) => cell.padEnd(widths[column]!)).join(' | ')} |`
   return [line(head), line(widths.map((width) => '-'.repeat(width))), ...body.map(line)].join('\n')
 }
 
+/** Prints a table row by row, while its later figures are unknown. */
+export class RowPrinter {
+  #head = ''
+
+  constructor(
+    readonly result: Result,
+    readonly rows: readonly string[],
+    readonly stepCount: number,
+  ) {}
+
+  /** The row if it has samples, after the head of the table if that is new. */
+  linesOf(step: number, row: string): string[] {
+    const [head = [], ...body] = cellsOf(this.result)
+    const cells = body.find(([name]) => name === row)
+    if (cells === undefined) return []
+    const stepOf = (number: number): string => `step ${number} of ${this.stepCount}`
+    const widths = [stepOf(this.stepCount).length, Math.max(...this.rows.map(({ length }) => length))]
+    widths.push(...head.slice(1).map(({ length }) => Math.max(length, 22)))
+    const line = (texts: readonly string[]): string =>
+      texts
+        .map((each, column) => each.padEnd(widths[column]!))
+        .join('  ')
+        .trimEnd()
+    const isNew = this.#head !== (this.#head = line(['', ...head]))
+    return [...(isNew ? [this.#head] : []), line([stepOf(step), ...cells])]
+  }
+}
+
+/** For HTML and SVG. A row can have the name of a directory. */
+const escaped = (content: string): string => content.replaceAll(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`)
+
+/** One file, which needs no other and runs no script. */
+export function pageOf(results: readonly Result[], machine: string): string {
+  const tag = (name: string, content: string): string => `<${name}>${escaped(content)}</${name}>`
+  const sections = results.flatMap((result) => {
+    const rows = cellsOf(result).map((cells, index) => `<tr>${cells.map((cell) => tag(index === 0 ? 'th' : 'td', cell)).join('')}</tr>`)
+    const figures = result.figures.size > 0 ? ['<table>', ...rows, '</table>', plotOf(result)] : []
+    return [tag('h2', result.name), tag('p', `${result.title}.`), ...figures, ...leftOutOf(result).map((sentence) => tag('p', sentence))]
+  })
+  return `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width">
+<title>Lampfield bench</title>
+<style>
+:root { color-scheme: light dark; font-family: sans-serif; line-height: 1.4 }
+body { max-width: 60rem; margin: 2rem auto; padding: 0 1rem }
+table { border-collapse: collapse; margin-bottom: 1rem }
+th, td { padding: 0.2rem 1.5rem 0.2rem 0; border-bottom: 1px solid #8884; text-align: left }
+svg { max-width: 100%; height: auto }
+</style>
+<h1>Lampfield bench</h1>
+${tag('p', `${machine}. A cell has the median, and the spread in brackets. A plot has a dot for each sample.`)}
+${sections.join('\n')}
+</html>
+`
+}
+
 const text = (x: number, y: number, content: string, anchor = 'start'): string =>
-  `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" text-anchor="${anchor}">${content}</text>`
+  `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" text-anchor="${anchor}">${escaped(content)}</text>`
 const dotsAt = (points: readonly (readonly [x: number, y: number])[]): string =>
   `<path d="${points.map(([x, y]) => `M${x.toFixed(1)} ${y.toFixed(1)}h0`).join('')}" stroke="#3b82f6" stroke-width="5" stroke-linecap="round" opacity=".3"/>`
 const svg = (width: number, height: number, parts: readonly string[]): string =>
-  `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="13" fill="#808080">\n${parts.join('\n')}\n</svg>\n`
+  `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="13" fill="#808080">\n${parts.join('\n')}\n</svg>\n`
 
 /** One panel for each measure. Each sample is a dot, and the median has its value. Readable on light and dark pages. */
 export const plotOf = (result: Result): string => (result.isCurve ? curvesOf(result) : stripsOf(result))

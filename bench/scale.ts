@@ -1,21 +1,20 @@
 /** Real nodes that start together, and what they need afterwards. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from './cluster.ts'
+import { NamespaceHost } from './host.ts'
 import type { Suite } from './suite.ts'
 
 const idleMs = 5000
 
 export const scale: Suite = {
   title:
-    'Real nodes start at the same moment on this machine, each with the addresses of those before it. Then each changes 10 keys at once, and then nothing changes',
+    'Nodes start at the same moment on this machine, each with the addresses of those before it. Then each changes 10 keys at once, and then nothing changes',
   isCurve: true,
   async run(bench) {
     for (const count of [1, 3, 16, 30]) {
       const row = `${count} ${count === 1 ? 'node' : 'nodes'}`
       bench.progress(row)
-      const [cluster, startedAt] = [new Cluster('Lampfield', bench.lampfield, count), performance.now()]
-      const total = async (what: 'suspicions' | 'accepted'): Promise<number> =>
-        (await cluster.usages()).reduce((sum, each) => sum + each[what], 0)
+      const [cluster, startedAt] = [new Cluster('Lampfield', bench.lampfield, NamespaceHost.several(count)), performance.now()]
       try {
         await cluster.start()
         const startMs = performance.now() - startedAt
@@ -23,8 +22,8 @@ export const scale: Suite = {
         await sleep(20_000)
         if (count > 1) {
           bench.add('start until all see all (s)', row, startMs / 1000)
-          bench.add('suspicions', row, await total('suspicions'))
-          bench.add('handshakes beyond one for each pair', row, (await total('accepted')) - (count * (count - 1)) / 2)
+          bench.add('suspicions', row, await cluster.total('suspicions'))
+          bench.add('handshakes beyond one for each pair', row, (await cluster.total('accepted')) - (count * (count - 1)) / 2)
           for (let round = 0; round < 5; round += 1) {
             const write = (index: number) => ({ do: 'write', changes: 10, keys: 10, first: 10 * (round * count + index) }) as const
             const equal = cluster.count(10 * count * (round + 1))

@@ -2,18 +2,24 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { asterisk } from './asterisk.ts'
 import { convergence, cuts, packetLoss } from './convergence.ts'
+import { cost } from './cost.ts'
 import { lines } from './lines.ts'
 import { group, loss, restMs, storm, withNodes } from './measures.ts'
 import { profile } from './profile.ts'
+import { real } from './real.ts'
 import { scale } from './scale.ts'
 import type { Suite } from './suite.ts'
+import { tcpLoss } from './tcp-loss.ts'
 import { versus } from './versus.ts'
 
 export const suites: Readonly<Record<string, Suite>> = {
-  versus,
+  real,
   convergence,
   loss: packetLoss,
   cuts,
+  'tcp-loss': tcpLoss,
+  cost,
+  versus,
   scale,
   lines,
   asterisk,
@@ -34,7 +40,7 @@ export const suites: Readonly<Record<string, Suite>> = {
   },
 
   death: {
-    title: 'From the end of one of 3 nodes until the others have dropped its states',
+    title: 'From the failure of one of 3 nodes until the others have dropped its states',
     async run(bench) {
       await withNodes(bench, 3, async (cluster) => {
         for (const [row, isKilled, times] of [
@@ -56,11 +62,11 @@ export const suites: Readonly<Record<string, Suite>> = {
 
   partition: {
     title:
-      'A cut separates one of 3 nodes until both sides have given each other up, and both change keys. From the end of the cut until all show all changes',
+      'A partition drops all packets of one of 3 nodes until both sides have declared each other dead, and both change keys. From its end until all show all changes',
     async run(bench) {
       await withNodes(bench, 3, async (cluster) => {
         const changes = 100
-        // The result depends on where in an attempt to connect the cut ends. An attempt lasts 1.5 s.
+        // The result depends on where in an attempt to connect the partition ends. An attempt lasts 1.5 s.
         for (let [keys, longerMs] = [0, 0]; longerMs < 1500; keys += 2 * changes, longerMs += 200) {
           bench.progress(`${changes} changes on each side`)
           cluster.hosts[2]!.plug(false)
@@ -130,24 +136,20 @@ export const suites: Readonly<Record<string, Suite>> = {
   },
 
   names: {
-    title: 'One of 3 nodes sets and withdraws names that never return. The largest heap of a node, after a garbage collection',
+    title: 'One of 3 nodes sets and deletes keys that never return. The largest heap of a node, after a garbage collection',
     async run(bench) {
       await withNodes(bench, 3, async (cluster) => {
         const [writer] = cluster.hosts
         const calls = 10_000
         let first = 0
         for (const names of [calls, 1_000_000]) {
-          bench.progress(`${group(names)} names`)
+          bench.progress(`${group(names)} keys`)
           for (; first < names; first += calls) await writer!.tell({ do: 'call', calls, first })
           await writer!.tell({ do: 'set', key: `After/${names}`, value: 'BUSY' })
           await cluster.expect(`After/${names}`, 'BUSY', [1, 2])
           await sleep(3000)
           const usages = await Promise.all(cluster.hosts.map((host) => host.tell({ do: 'heap' })))
-          bench.add(
-            'whole heap (MB)',
-            `after ${group(names)} withdrawn names`,
-            Math.max(...usages.map(({ heapBytes }) => heapBytes!)) / 1e6,
-          )
+          bench.add('whole heap (MB)', `after ${group(names)} deleted keys`, Math.max(...usages.map(({ heapBytes }) => heapBytes!)) / 1e6)
         }
       })
     },

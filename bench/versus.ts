@@ -1,6 +1,7 @@
 /** Lampfield beside other products. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, cpuMs } from './cluster.ts'
+import { NamespaceHost } from './host.ts'
 import { group, loss, restMs, singleChanges, storm, warmUp } from './measures.ts'
 import { products } from './products.ts'
 import type { Bench, Suite } from './suite.ts'
@@ -15,7 +16,7 @@ const sizes = [
 
 export const versus: Suite = {
   title:
-    'Three participants of each product, each on a host of its own. All keep states in memory only, and no writer waits for an acknowledgement: a change counts when all show it',
+    'Three participants of each product, each on a host of its own. All keep states in memory only, and no writer waits for an acknowledgement: a change is complete when all show it',
   about: {
     encryption: (row) => productOf(row)?.encryption ?? '',
     'state kept by': (row) => productOf(row)?.keeper ?? '',
@@ -41,7 +42,7 @@ const productOf = (row: string) => products[row.replace(/ \(.*/, '')]
 
 /** Three participants of a product, and its server if it has one. A product that fails is left out with the reason. */
 async function withProduct(bench: Bench, name: string, measure: (cluster: Cluster) => Promise<void>): Promise<void> {
-  const cluster = new Cluster(name, bench.lampfield, 3, products[name]?.serve !== undefined)
+  const cluster = new Cluster(name, bench.lampfield, NamespaceHost.several(3), { hasServer: products[name]?.serve !== undefined })
   try {
     await cluster.start()
     await sleep(restMs)

@@ -1,7 +1,9 @@
 /** A participant of any product, in a process of its own. It answers each command of the bench, and notes when it sees a value. */
+import { subscribe } from 'node:diagnostics_channel'
 import { readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
 import { Session } from 'node:inspector/promises'
+import type { Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Place, Publish } from './products/product.ts'
 import { products } from './products.ts'
@@ -17,6 +19,12 @@ export type Command =
   | { readonly do: 'write'; readonly changes: number; readonly keys: number; readonly first: number }
   /** Sets and withdraws the keys `Call/<first>`, `Call/<first + 1>` and so on. Only Lampfield withdraws keys here. */
   | { readonly do: 'call'; readonly calls: number; readonly first: number }
+  /** Gives the keys `Round/<first>`, `Round/<first + 1>` and so on the value of a round. */
+  | { readonly do: 'fill'; readonly round: number; readonly keys: number; readonly first: number }
+  /** Answers when exactly so many of the keys that `fill` sets have the value of this round. */
+  | { readonly do: 'agree'; readonly round: number; readonly keys: number }
+  /** Starts or ends a partition. It needs the argument `--firewall`. */
+  | { readonly do: 'plug'; readonly isPlugged: boolean }
   /** Answers when a key has this value. */
   | { readonly do: 'expect'; readonly key: string; readonly value: string | undefined }
   /** Answers when so many keys of storms have been seen. */
@@ -33,8 +41,9 @@ export interface Answer {
   readonly profile?: Profiler.Profile
   /** What the host has sent, with all headers. */
   readonly sentBytes?: number
-  /** How many TCP connections the host has accepted. */
+  /** How many TCP connections the host has accepted, and how many ends of connections it has now. */
   readonly accepted?: number
+  readonly connections?: number
   /** How often a value has disappeared, and how often a member was suspected. */
   readonly losses?: number
   readonly suspicions?: number
@@ -42,7 +51,9 @@ export interface Answer {
 
 const storm = 'Storm/'
 const call = 'Call/'
+const filled = 'Round/'
 const states = ['INUSE', 'NOT_INUSE', 'RINGING'] as const
+const stateOf = (round: number): string => states[round % states.length]!
 const now = (): number => Number(process.hrtime.bigint()) / 1e6
 
 let publish: Publish
@@ -51,6 +62,8 @@ const values = new Map<string, { readonly value: string | undefined; readonly at
 /** Whether a key of a storm has been seen. A byte for each, so that the heap holds only what the product needs. */
 const known = new Uint8Array(1_000_000)
 let knownCount = 0
+/** How many of the keys that `fill` sets have each value. */
+const showing = new Map<string | undefined, number>()
 const counts = { losses: 0, suspicions: 0 }
 let waiting: { readonly isMet: () => boolean; readonly resolve: (at: number) => void }[] = []
 
@@ -58,6 +71,11 @@ function seen(key: string, value: string | undefined): void {
   if (key.startsWith(call)) return
   if (key === 'Suspicion') counts.suspicions += 1
   if (value === undefined) counts.losses += 1
+  if (key.startsWith(filled)) {
+    const before = values.get(key)?.value
+    showing.set(before, (showing.get(before) ?? 0) - 1)
+    showing.set(value, (showing.get(value) ?? 0) + 1)
+  }
   if (key.startsWith(storm)) {
     const number = Number(key.slice(storm.length))
     if (known[number] === 1) return
@@ -72,6 +90,17 @@ function seen(key: string, value: string | undefined): void {
 
 const until = (isMet: () => boolean): Promise<number> =>
   new Promise((resolve) => (isMet() ? resolve(now()) : waiting.push({ isMet, resolve })))
+
+/** All TCP sockets of this process. During a partition each is reset, before it has carried a byte if it is new. */
+const firewall = { isPlugged: true, sockets: new Set<Socket>() }
+const reset = (socket: Socket): void => void socket.on('error', () => {}).destroy(new Error('network partition'))
+
+function onSocket(message: unknown): void {
+  const { socket } = message as { socket: Socket }
+  firewall.sockets.add(socket.once('close', () => firewall.sockets.delete(socket)))
+  // Node.js announces an outgoing socket before it connects, which would undo the reset.
+  if (!firewall.isPlugged) process.nextTick(reset, socket)
+}
 
 async function run(command: Command): Promise<Partial<Answer>> {
   switch (command.do) {
@@ -95,7 +124,7 @@ async function run(command: Command): Promise<Partial<Answer>> {
     }
     case 'change': {
       for (let change = 0; change < command.changes; change += 1) {
-        publish(command.key, states[change % states.length]!)
+        publish(command.key, stateOf(change))
         await sleep(command.pauseMs)
       }
       return {}
@@ -104,7 +133,7 @@ async function run(command: Command): Promise<Partial<Answer>> {
       const at = now()
       for (let change = 0; change < command.changes; change += 1) {
         const [round, key] = [Math.floor(change / command.keys), change % command.keys]
-        publish(`${storm}${command.first + key}`, states[(round + key) % states.length]!)
+        publish(`${storm}${command.first + key}`, stateOf(round + key))
         if (change % 500 === 499) await new Promise((resolve) => setImmediate(resolve))
       }
       return { at }
@@ -119,6 +148,20 @@ async function run(command: Command): Promise<Partial<Answer>> {
       }
       return {}
     }
+    case 'fill': {
+      const at = now()
+      for (let key = 0; key < command.keys; key += 1) {
+        publish(`${filled}${command.first + key}`, stateOf(command.round))
+        if (key % 500 === 499) await new Promise((resolve) => setImmediate(resolve))
+      }
+      return { at }
+    }
+    case 'agree':
+      return { at: await until(() => showing.get(stateOf(command.round)) === command.keys) }
+    case 'plug':
+      firewall.isPlugged = command.isPlugged
+      if (!command.isPlugged) firewall.sockets.forEach(reset)
+      return {}
     case 'expect': {
       const { key, value } = command
       const at = await until(() => values.get(key)?.value === value)
@@ -130,10 +173,10 @@ async function run(command: Command): Promise<Partial<Answer>> {
       const { user, system } = process.cpuUsage()
       const cards = readFileSync('/proc/net/dev', 'utf8')
         .split('\n')
-        .filter((line) => /eth0|line/.test(line))
+        .filter((line) => /eth0|line|lo:/.test(line))
       const sentBytes = cards.reduce((sum, line) => sum + Number(line.split(/[:\s]+/).filter(Boolean)[9]), 0)
-      const accepted = Number(/^Tcp: \d.*/m.exec(readFileSync('/proc/net/snmp', 'utf8'))![0].split(' ')[6])
-      return { cpuMs: (user + system) / 1000, sentBytes, accepted, ...counts }
+      const tcp = /^Tcp: \d.*/m.exec(readFileSync('/proc/net/snmp', 'utf8'))![0].split(' ')
+      return { cpuMs: (user + system) / 1000, sentBytes, accepted: Number(tcp[6]), connections: Number(tcp[9]), ...counts }
     }
     case 'profile': {
       if (profiler !== undefined) return profiler.post('Profiler.stop')
@@ -150,6 +193,7 @@ async function run(command: Command): Promise<Partial<Answer>> {
   }
 }
 
+if (process.argv.includes('--firewall')) for (const name of ['net.client.socket', 'net.server.socket']) subscribe(name, onSocket)
 process.on('message', ({ id, command }: { id: number; command: Command }) => {
   void run(command).then(
     (answer) => process.send!({ id, answer: { at: now(), ...answer } }),

@@ -1,6 +1,7 @@
-import type { DeviceState } from 'lampfield'
-import type { Built } from '../cluster.ts'
-import type { Product } from './product.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { DeviceState, Node, NodeOptions } from 'lampfield'
+import type { Built } from '../build.ts'
+import type { Group, Place, Product, Publish, Seen } from './product.ts'
 
 const silent = { error() {}, warn() {}, info() {}, debug() {} }
 
@@ -10,26 +11,52 @@ const lampfieldAs = (form: 'library' | 'program'): Product => ({
   keeper: 'every node',
   takesBursts: true,
   reportsDeath: form === 'library',
-  async join({ number, address, addresses, directory, lampfield: entry }, seen) {
-    const { createNode, ControlServer } = (await import(entry)) as Built
-    const node = createNode({
-      cluster: 'bench',
-      clusterKey: new Uint8Array(32).fill(1),
-      name: `node${number}`,
-      entityId: `02:00:00:00:00:${(number + 16).toString(16)}`,
-      mdns: false,
-      listen: [`${address}:4001`],
-      peers: addresses.slice(0, number).map((other) => `${other}:4001`),
-      ...(form === 'program' && { dataDirectory: directory }),
-    })
-    node.addEventListener('change', ({ detail }) => seen(detail.key, detail.after as DeviceState | undefined))
-    node.addEventListener('member', ({ detail }) => seen(detail.to === 'suspect' ? 'Suspicion' : 'Contact', 'INUSE'))
-    await node.start()
+  async join(place, seen) {
+    const { number, addresses, ports, directory, group } = place
+    const built = (await import(place.lampfield)) as Built
+    if (group !== undefined) return joinGroup(built, place, group, seen)
+    const all = addresses.map((address, index) => `${address}:${ports[index]}`)
+    const options = { listen: [all[number]!], peers: all.slice(0, number), ...(form === 'program' && { dataDirectory: directory }) }
+    const node = await startNode(built, number, options, seen)
     const program = { dataDirectory: directory, version: '0', log: silent, settings: () => [], hints: () => new Map() }
-    if (form === 'program') await new ControlServer(node, { ...program, entriesMax: 250_000, logLevel: { level: 'info' } }).start()
+    if (form === 'program') await new built.ControlServer(node, { ...program, entriesMax: 250_000, logLevel: { level: 'info' } }).start()
     return (key, value) => void (value === '' ? node.unset('device_state', key) : node.set('device_state', key, value as DeviceState))
   },
 })
 
 export const lampfield: Product = lampfieldAs('library')
 export const lampfieldProgram: Product = lampfieldAs('program')
+
+async function startNode({ createNode, entityIdOf }: Built, number: number, options: NodeOptions, seen: Seen): Promise<Node> {
+  const node = createNode({
+    cluster: 'bench',
+    clusterKey: new Uint8Array(32).fill(1),
+    name: `node${number}`,
+    entityId: entityIdOf(number + 1),
+    mdns: false,
+    ...options,
+  })
+  node.addEventListener('change', ({ detail }) => seen(detail.key, detail.after as DeviceState | undefined))
+  node.addEventListener('member', ({ detail }) => seen(detail.to === 'suspect' ? 'Suspicion' : 'Contact', 'INUSE'))
+  await node.start()
+  return node
+}
+
+/**
+ * Each node starts when the one before it sees all earlier ones, so groups must join in their order. The group shows a value when all its nodes do,
+ * and the number at the end of a key chooses the node that writes it.
+ */
+async function joinGroup(built: Built, { number, address, addresses, ports }: Place, group: Group, seen: Seen): Promise<Publish> {
+  const nodes: Node[] = []
+  const seenByOne: Seen = (key, value) => {
+    if (key === 'Suspicion' || nodes.every((node) => node.get('device_state', key) === value)) seen(key, value)
+  }
+  for (let index = 0; index < group.nodes; index += 1) {
+    const earlier = number * group.nodes + index
+    const [listen, peers] = [[`${address}:${ports[number]! + index}`], earlier === 0 ? [] : [`${addresses[0]}:${ports[0]}`]]
+    const node = await startNode(built, earlier, { listen, peers, heartbeatMs: group.heartbeatMs }, seenByOne)
+    nodes.push(node)
+    while (node.stats()['members_alive']! <= earlier) await sleep(50)
+  }
+  return (key, value) => void nodes[Number(/\d*$/.exec(key)![0]) % nodes.length]!.set('device_state', key, value as DeviceState)
+}

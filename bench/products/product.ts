@@ -9,6 +9,8 @@ export interface Place {
   readonly address: string
   /** Of all participants, by number. */
   readonly addresses: readonly string[]
+  /** On which Lampfield listens, by number. */
+  readonly ports: readonly number[]
   /** Of the host that runs the server, if the product has one. */
   readonly server: string
   readonly directory: string
@@ -16,6 +18,13 @@ export interface Place {
   readonly tls: { readonly certificate: string; readonly key: string }
   /** The built entry file of Lampfield. */
   readonly lampfield: string
+  readonly group?: Group
+}
+
+/** Several nodes of Lampfield in one process, which act as one participant. */
+export interface Group {
+  readonly nodes: number
+  readonly heartbeatMs: number
 }
 
 /** Tells the worker that this participant shows a value. `Node/1` has a value while participant 1 is present. */
