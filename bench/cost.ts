@@ -7,8 +7,7 @@ import type { Bench, Question, Suite } from './suite.ts'
 
 /** The same at each size, because the nodes of a process share its compiled code and its wake-ups. */
 const nodesPerProcess = 8
-/** Two heartbeats of each of 64 nodes. */
-const idleMs = 13_000
+const idleMinMs = 10_000
 /** Single changes: those during which V8 compiles the code, and those of one sample. */
 const changes = { warming: 300, sample: 100, samples: 5 }
 
@@ -77,7 +76,9 @@ async function measure(bench: Bench, row: string, cluster: Cluster, nodesEach: n
   await sleep(3000)
 
   const suspicions = await cluster.total('suspicions')
-  const idle = await spentOn(() => sleep(idleMs))
+  // A burst aligns the heartbeats of all nodes, so only whole intervals give their average. The interval grows from 10 nodes on.
+  const intervalMs = bench.question.heartbeatMs * Math.max(1, nodes / 10)
+  const idle = await spentOn(() => sleep(intervalMs * Math.ceil(idleMinMs / intervalMs)))
   for (let sample = 0; sample < changes.samples; sample += 1) {
     const { ms, bytes, cpuMs } = await spentOn(async () => bench.add('single change (ms)', row, ...(await change(changes.sample))))
     bench.add('sent for a change (bytes)', row, (bytes - (idle.bytes * ms) / idle.ms) / changes.sample)
@@ -90,5 +91,5 @@ async function measure(bench: Bench, row: string, cluster: Cluster, nodesEach: n
   bench.add('idle: sent (kbit/s)', row, (8 * idle.bytes) / idle.ms)
   bench.add('idle: processor (% of a core)', row, (100 * idle.cpuMs) / idle.ms)
   bench.add('connections', row, (await cluster.total('connections')) / nodes)
-  bench.add('suspicions in the cluster', row, (await cluster.total('suspicions')) - suspicions)
+  bench.add('suspicions after the start', row, (await cluster.total('suspicions')) - suspicions)
 }

@@ -13,8 +13,8 @@ export const serverAddress = '10.77.0.250'
 export const tls = { certificate: `${root}/certificate.pem`, key: `${root}/key.pem` }
 /** Node's options for each worker, for example `--cpu-prof`. */
 const nodeOptions = (process.env['BENCH_NODE'] ?? '').split(' ').filter(Boolean)
-/** No command takes so long, unless the product lost something. */
-const commandMs = 180_000
+/** No command takes so long, unless the product lost something. A join can start several nodes of a large cluster. */
+const limitMsOf = (command: Command): number => (command.do === 'join' ? 600_000 : 180_000)
 /** Hosts get new names each time, because the kernel removes the old ones a moment later. */
 let hostCount = 0
 
@@ -69,11 +69,11 @@ export abstract class Host {
   }
 
   tell(command: Command): Promise<Answer> {
-    const id = (this.#lastId += 1)
+    const [id, limitMs] = [(this.#lastId += 1), limitMsOf(command)]
     this.#process!.send({ id, command })
     return new Promise((resolve, reject) => {
       this.#calls.set(id, { resolve, reject })
-      setTimeout(() => reject(new Error(`${command.do} took more than ${commandMs / 1000} s`)), commandMs).unref()
+      setTimeout(() => reject(new Error(`${command.do} took more than ${limitMs / 1000} s`)), limitMs).unref()
     })
   }
 

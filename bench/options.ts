@@ -23,7 +23,7 @@ Sizes. A LIST has commas. Each curve has a point for each value of its own list,
   --loss LIST          packet loss in percent, 0 to 50; for the simulated suites and tcp-loss
   --partition LIST     length of a simulated partition in seconds, up to 3600
   --seed N             seed of the simulation (default 1)
-  --heartbeat MS       heartbeat interval in the suite cost (default 1000)
+  --heartbeat MS       heartbeat interval in the suite cost (default 5000)
 
 Suites. By default: ${byDefault.join(', ')}. All others need Linux network namespaces.
   --only SUITE         only this suite: ${names.join(', ')}
@@ -122,11 +122,18 @@ export function readOptions(): Options {
     lossPercent: list('loss', 0, 50, 'number'),
     partitionSeconds: list('partition', 0.1, 3600, 'number'),
     seed: one('seed', 0, 2 ** 32 - 1) ?? 1,
-    heartbeatMs: one('heartbeat', 100, 60_000) ?? 1000,
+    heartbeatMs: one('heartbeat', 100, 60_000) ?? 5000,
     isQuick: only === undefined && !readme,
   }
-  // Without --nodes, the curve over nodes is the largest cluster.
-  const nodes = Math.max(...(question.nodes ?? [question.isQuick ? 100 : 200]))
+  const usual = names.filter((name) => !slow.includes(name))
+  const unnamed = all ? usual : readme ? names : product === undefined ? byDefault : ['versus']
+  const chosen = known(only ?? unnamed, names)
+  const size = (['nodes', 'keys', 'loss', 'partition', 'seed', 'heartbeat'] as const).find((option) => values[option] !== undefined)
+  if (size !== undefined && chosen.every((name) => suites[name]!.rows === undefined))
+    refuse(`the sizes of ${chosen.join(', ')} are fixed: leave out --${size}`)
+  // Without --nodes, the largest cluster of the chosen suites.
+  const largest = chosen.includes('convergence') ? (question.isQuick ? 100 : 200) : chosen.includes('cost') ? 64 : 10
+  const nodes = Math.max(...(question.nodes ?? [largest]))
   if (nodes * (question.keys ?? 0) > entriesMax)
     refuse(`${nodes} nodes with ${question.keys} keys each exceed the limit of ${entriesMax} entries: use fewer --nodes or --keys`)
   if (all && only !== undefined) refuse('--all and --only both choose the suites: leave out one')
@@ -136,10 +143,8 @@ export function readOptions(): Options {
   if (against !== undefined && !existsSync(`${against}/src`) && git('cat-file', '-e', '--end-of-options', `${against}:src`) === undefined)
     refuse(`--against is ${JSON.stringify(against)}: use a git revision, or the directory of another checkout`)
 
-  const usual = names.filter((name) => !slow.includes(name))
-  const unnamed = all ? usual : readme ? names : product === undefined ? byDefault : ['versus']
   return {
-    suites: known(only ?? unnamed, names),
+    suites: chosen,
     products: known(product ?? Object.keys(products), Object.keys(products)),
     question,
     rounds: one('rounds', 1, 1000) ?? 1,

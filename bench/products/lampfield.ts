@@ -43,7 +43,7 @@ async function startNode({ createNode, entityIdOf }: Built, number: number, opti
 }
 
 /**
- * Each node starts when the one before it sees all earlier ones, so groups must join in their order. The group shows a value when all its nodes do,
+ * Each node starts when the one before it has joined, so groups must join in their order. The group shows a value when all its nodes do,
  * and the number at the end of a key chooses the node that writes it.
  */
 async function joinGroup(built: Built, { number, address, addresses, ports }: Place, group: Group, seen: Seen): Promise<Publish> {
@@ -56,7 +56,16 @@ async function joinGroup(built: Built, { number, address, addresses, ports }: Pl
     const [listen, peers] = [[`${address}:${ports[number]! + index}`], earlier === 0 ? [] : [`${addresses[0]}:${ports[0]}`]]
     const node = await startNode(built, earlier, { listen, peers, heartbeatMs: group.heartbeatMs }, seenByOne)
     nodes.push(node)
-    while (node.stats()['members_alive']! <= earlier) await sleep(50)
+    await joined(node, earlier)
   }
   return (key, value) => void nodes[Number(/\d*$/.exec(key)![0]) % nodes.length]!.set('device_state', key, value as DeviceState)
+}
+
+/** Waits until a node sees so many others alive, and is connected with all of them or has stopped dialling. */
+async function joined(node: Node, others: number): Promise<void> {
+  for (let [connected, connectedAt] = [0, performance.now()]; ; await sleep(50)) {
+    const { members_alive: alive = 0, connections = 0 } = node.stats()
+    if (connections !== connected) [connected, connectedAt] = [connections, performance.now()]
+    if (alive > others && (connected >= others || performance.now() > connectedAt + 2000)) return
+  }
 }
