@@ -34,7 +34,9 @@ function unpack(revision: string): string {
   const directory = `.artifacts/revision-${process.pid}`
   mkdirSync(directory, { recursive: true })
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }))
-  const input = execFileSync('git', ['archive', '--end-of-options', revision, 'src'], { maxBuffer: Number.POSITIVE_INFINITY })
+  const input = execFileSync('git', ['archive', '--end-of-options', revision, 'src', 'tsconfig.json'], {
+    maxBuffer: Number.POSITIVE_INFINITY,
+  })
   execFileSync('tar', ['-x', '-C', directory], { input })
   return directory
 }
