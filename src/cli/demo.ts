@@ -1,4 +1,4 @@
-/** `lampfield demo`: three nodes that share a lamp, and survive a crash and a cut. */
+/** `lampfield demo`: three nodes replicate a state, and recover from a crash and a network partition. */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -41,6 +41,9 @@ class Server {
   }
 }
 
+/** A device that no server reports is INVALID, which reads as a failure. */
+const lampText = (state: DeviceState): string => (state === 'INVALID' ? '○ no state yet' : `● ${state}`)
+
 /** Tells a story with three nodes, and checks each step. Resolves with false if a step was not seen. */
 export async function runDemo({ stdout }: Terminal): Promise<boolean> {
   const directory = mkdtempSync(join(tmpdir(), 'lampfield-demo-'))
@@ -62,7 +65,7 @@ export async function runDemo({ stdout }: Terminal): Promise<boolean> {
         `${index + 1}. ${text} (${isSeen ? durationText(performance.now() - startMs) : paint(stdout, 'this was not seen', 'red')})\n`,
       )
       if (!isSeen) return false
-      const picture = servers.map(({ name }, at) => `${name} ${lamps[at] === undefined ? 'x' : `● ${lamps[at]}`}`.padEnd(20))
+      const picture = servers.map(({ name }, at) => `${name} ${lamps[at] === undefined ? 'x' : lampText(lamps[at])}`.padEnd(20))
       stdout.write(`   ${picture.map((text, at) => paint(stdout, text, colourOf(lamps[at] ?? 'dead'))).join('')}\n\n`)
     }
     return true
@@ -95,9 +98,9 @@ function storyOf(servers: readonly Server[]): readonly Step[] {
       lamps: [undefined, 'RINGING', 'RINGING'],
     },
     { text: 'pbx1 starts again, with the state that it kept on disk.', act: () => one.start(), lamps: all('RINGINUSE') },
-    { text: 'pbx3 is cut off.', act: () => three.process?.kill('SIGSTOP'), lamps: ['INUSE', 'INUSE', undefined] },
+    { text: 'pbx3 becomes unreachable.', act: () => three.process?.kill('SIGSTOP'), lamps: ['INUSE', 'INUSE', undefined] },
     {
-      text: 'pbx1 sets BUSY, and pbx3 cannot hear it.',
+      text: 'pbx1 sets BUSY, and pbx3 does not receive it.',
       act: () => one.client.setDeviceState(lamp, 'BUSY'),
       lamps: ['BUSY', 'BUSY', undefined],
     },

@@ -67,7 +67,7 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'demo',
-    help: 'Shows three nodes on this machine that find each other, share a lamp, and survive a crash and a cut. It leaves nothing behind.',
+    help: 'Shows three nodes on this machine that discover each other, replicate a state, and recover from a crash and a network partition. It leaves nothing behind.',
     async run({ terminal }) {
       const { runDemo } = await import('./demo.ts')
       return runDemo(terminal)

@@ -122,7 +122,7 @@ export const table = {
       'NUMBER',
       '250000',
       (text) => wholeNumber(text, 1, 10_000_000),
-      'How many states the cluster can have, at some 900 bytes each. Near it, servers that have their share cannot add names, and an alarm names them.',
+      'How many states the cluster can have, at some 900 bytes each. Above 90 % of it, servers over their share cannot add keys, and an alarm is raised.',
     ),
     logLevel: one(logLevels.join('|'), 'info', word(...logLevels), 'How much to log.'),
     logFormat: one(

@@ -77,7 +77,7 @@ export interface NodeOptions {
    */
   readonly heartbeatMs?: number
   /**
-   * How many entries the cluster can have, at some 900 bytes each. From 90 % of it on, a node that has its share cannot add names. Smaller
+   * How many entries the cluster can have, at some 900 bytes each. Above 90 % of it, a node over its share cannot add keys. Smaller
    * nodes still can, so a node stores up to twice as many. It ignores a node that alone has more than this. Default 250,000.
    */
   readonly entriesMax?: number

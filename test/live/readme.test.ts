@@ -42,12 +42,17 @@ beforeAll(() => {
 })
 
 test('the first command runs a node, and the demo tells its story', () => {
-  const [start, tests, demo] = example('README.md', 'npm start').split('\n')
+  const [start, tests, demo, bench] = example('README.md', 'npm start').split('\n')
   expect([start, tests]).toEqual([expect.stringMatching(/^npm ci && npm start /), expect.stringMatching(/^npm ci && npm test /)])
+  // bench.test.ts runs it.
+  expect(bench).toMatch(/^npm run bench /)
   const output = run(`npm start >/mnt/log 2>&1 &
 until grep 'joined the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
 ${demo}`)
   expect(output).toContain('joined the cluster lampfield')
+  const withoutTimes = (text: string): string => text.replaceAll(/ *(\(.*\))?$/gm, '')
+  expect(withoutTimes(output)).toContain(withoutTimes(example('README.md', 'is killed')))
+  expect(output).not.toContain('INVALID')
   expect(output).toContain('8. pbx3 is connected again')
   // Closing its terminal must not leave its nodes behind.
   expect(run('TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home')).toBe('')
