@@ -57,7 +57,10 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   const running = (): Host[] => hosts.filter(({ state }) => state !== 'down')
   const today = (): Host[] => running().filter(({ release }) => release === undefined)
   /** Its delay is for good. Releases before 0.4 do not connect over such a link. */
-  const slowLine = random() < 0.3 && hosts.every(({ release }) => release === undefined) ? pick(hosts).line : undefined
+  const slowLine =
+    random() < 0.3 && hosts.every(({ release }) => release === undefined)
+      ? (hosts.find(({ line }) => line?.roundTripMs === 3) ?? pick(hosts)).line
+      : undefined
   let lost: string | undefined
 
   async function start(host: Host): Promise<void> {
@@ -147,6 +150,12 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   await cluster.pass(pick([1000, 8000]))
   for (const { line } of hosts) if (line !== undefined) line.isOut = false
   await cluster.pass(pick([0, 5000, 15_000]))
+  if (slowLine !== undefined) {
+    log('== a link becomes slow during an outage')
+    ;[slowLine.isOut, slowLine.delayMs] = [true, pick([0, 2000, 2000])]
+    await cluster.pass(5000)
+    slowLine.isOut = false
+  }
 
   const open: { readonly at: number; readonly name: string; readonly host?: Host; readonly end: End }[] = []
   for (let left = pick([1, 3, 6, 10]); left > 0 || open.length > 0;) {
