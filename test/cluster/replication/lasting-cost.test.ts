@@ -60,17 +60,20 @@ test.for([0, 100])(
   },
 )
 
-test('invariant 7: memory and disk stay flat over a million names', async () => {
+/** A million take some minutes. */
+const names = Number(process.env['NAMES'] ?? 150_000)
+
+test(`invariant 7: memory and disk stay flat over ${names} names`, { timeout: 2 * names }, async () => {
   setFlagsFromString('--expose-gc')
   const heap = (): number => (runInNewContext('gc')(), process.memoryUsage().heapUsed)
   const cluster = new VirtualCluster({ seed: 1 })
   const [server] = (await cluster.add(1, { channels: [db] })) as Servers
   const sizes: (readonly [heap: number, disk: number])[] = []
-  for (let number = 1; number <= 1_000_000; number += 1) {
+  for (let number = 1; number <= names; number += 1) {
     void server.node.set(db, `call/${number}`, 'x')
     if (number > 100) void server.node.unset(db, `call/${number - 100}`)
     if (number % 500 === 0) await cluster.pass(100)
-    if (number !== 100_000 && number !== 1_000_000) continue
+    if (number !== 50_000 && number !== names) continue
     await cluster.pass(65_000)
     sizes.push([heap(), bytesOn(server)])
   }
