@@ -1,6 +1,6 @@
 /** The HTTP application: puts routes, OpenAPI, errors and the page together. */
 import { readFile } from 'node:fs/promises'
-import { STATUS_CODES } from 'node:http'
+import { STATUS_CODES, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import swagger from '@fastify/swagger'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
@@ -45,8 +45,9 @@ const pagePolicy =
 
 export const problemType = 'application/problem+json'
 
-/** Asterisk's function CURL returns the body whatever the status is. So these routes answer an error with an empty one. */
-export const isForDialplan = (url = ''): boolean => /^\/(where|db)([/?]|$)/.test(url)
+/** Asterisk's function CURL returns the body whatever the status is. So these routes answer an error with an empty one, unless JSON is asked for. */
+export const isFromDialplan = ({ url = '', headers }: Pick<IncomingMessage, 'url' | 'headers'>): boolean =>
+  /^\/(where|db)([/?]|$)/.test(url) && headers.accept?.includes('json') !== true
 
 /** The status of each error of the library, and of those that only HTTP has. */
 const statusOf: Readonly<Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-found' | 'internal', number>> = {
@@ -67,8 +68,6 @@ const statusOf: Readonly<Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-
   'limit-reached': 507,
   'not-kept': 507,
 }
-
-const emptyFailure = Type.Null({ description: 'It failed. The body is empty.' })
 
 export function problem(code: keyof typeof statusOf, detail: string, status: number = statusOf[code]): Problem {
   return { type: 'about:blank', title: STATUS_CODES[status] ?? 'Error', status, detail, code }
@@ -93,13 +92,7 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
       // Loopback addresses need no token.
       security: [{}, { token: [] }],
     },
-    transform: ({ schema, url, route }) => ({
-      schema: {
-        ...describedInput(schema, String(route.method)),
-        ...(isForDialplan(url) && { response: { ...(schema.response as object), default: emptyFailure } }),
-      },
-      url: url.replace('*', ':name'),
-    }),
+    transform: ({ schema, url, route }) => ({ schema: describedInput(schema, String(route.method)), url: url.replace('*', ':name') }),
   })
   app.setSerializerCompiler(() => JSON.stringify)
   // As in Asterisk, parameters can be in the query or in the body.
@@ -119,11 +112,12 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   app.setNotFoundHandler(({ method, url }) => {
     throw notFound(`there is no ${method} ${url.split('?')[0]}: see ${apiRoot}/openapi.json`)
   })
-  app.setErrorHandler<FastifyError>((error, { method, url }, reply) => {
+  app.setErrorHandler<FastifyError>((error, request, reply) => {
+    const { method, url } = request
     const found = problemOf(error)
     if (found.code === 'internal') log.error(`${method} ${url} failed: ${error.message}`, { stack: error.stack })
     reply.code(found.status)
-    return isForDialplan(url) ? reply.send() : reply.type(problemType).send(found)
+    return isFromDialplan(request) ? reply.send() : reply.type(problemType).send(found)
   })
 
   for (const add of [nodeRoutes, clusterRoutes, deviceStateRoutes, mailboxRoutes, eventRoute]) {

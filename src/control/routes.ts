@@ -58,7 +58,10 @@ interface Input {
   readonly querystring?: TSchema
 }
 
-const failure = { description: 'It failed.', content: { 'application/problem+json': { schema: schemas.Problem } } }
+const failure = {
+  description: 'It failed. For /where and /db the body is empty, unless the header Accept asks for JSON.',
+  content: { 'application/problem+json': { schema: schemas.Problem } },
+}
 
 /** Describes a route for people, for programs, and for the check of its requests. */
 export const about = <Answer extends TSchema, Given extends Input>(

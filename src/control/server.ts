@@ -7,7 +7,7 @@ import { pause, systemClock, type Clock, type Log } from '../cluster/environment
 import type { Node } from '../cluster/node.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { readToken, refusalOf, type HttpOptions } from './access.ts'
-import { createApp, isForDialplan, problemType, requestMaxBytes } from './app.ts'
+import { createApp, isFromDialplan, problemType, requestMaxBytes } from './app.ts'
 import { socketPath } from './client.ts'
 import { EventStreams } from './events.ts'
 import { History } from './history.ts'
@@ -131,7 +131,7 @@ export class ControlServer {
     const isBackground = request.headers['x-requested-with'] !== undefined
     if (refusal.status === 401)
       response.setHeader('www-authenticate', isBackground ? 'Bearer' : ['Basic realm="lampfield", charset="UTF-8"', 'Bearer'])
-    if (isForDialplan(request.url)) response.writeHead(refusal.status, { connection: 'close' }).end()
+    if (isFromDialplan(request)) response.writeHead(refusal.status, { connection: 'close' }).end()
     else response.writeHead(refusal.status, { 'content-type': problemType, connection: 'close' }).end(JSON.stringify(refusal))
   }
 }

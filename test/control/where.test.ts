@@ -21,12 +21,14 @@ test('a dialplan gets an empty body for each error, and a program gets the reaso
   const [tokenFile, token] = [join(alpha.directory, 'token'), 'a-token-that-is-long-enough']
   writeFileSync(tokenFile, token, { mode: 0o600 })
   await alpha.server.useHttp({ host: '127.0.0.1', port: 0, tokenFile })
-  const ask = async (path: string, given: string): Promise<unknown[]> => {
-    const response = await fetch(alpha.url + path, { headers: { authorization: `Bearer ${given}` } })
+  const ask = async (path: string, given: string, accept = '*/*'): Promise<unknown[]> => {
+    const response = await fetch(alpha.url + path, { headers: { authorization: `Bearer ${given}`, accept } })
     return [response.status, await response.text()]
   }
   for (const path of ['/where/PJSIP/101', '/db/desk/104']) expect(await ask(path, 'wrong'), path).toEqual([401, ''])
   for (const path of ['/where/PJSIP/101?ringing=maybe', '/where/%', '/db/%']) expect(await ask(path, token), path).toEqual([400, ''])
+  expect(await ask('/where/PJSIP/101', 'wrong', 'application/json')).toEqual([401, expect.stringContaining('give the token')])
+  expect(await ask('/where/PJSIP/101?ringing=maybe', token, 'application/json')).toEqual([400, expect.stringContaining('ringing')])
   expect(await ask('/where', token)).toEqual([404, ''])
   expect(await ask('/api/v1/where/PJSIP/101', 'wrong')).toEqual([401, expect.stringContaining('give the token')])
 })

@@ -4,7 +4,8 @@ import { expect } from 'vitest'
 /** What each idle node received in release 0.2, in bytes a second, measured as here. 200 servers were too slow to measure: this is the value of 100. */
 const bytesBefore = { 10: 716, 32: 720, 100: 820, 200: 820 }
 
-export async function expectDropWithLittleTraffic(count: keyof typeof bytesBefore): Promise<void> {
+/** Returns the cluster, whose first server is off. */
+export async function expectDropWithLittleTraffic(count: keyof typeof bytesBefore): Promise<VirtualCluster> {
   const cluster = new VirtualCluster({ seed: 1 })
   const [first, ...others] = await cluster.add(count)
   expect(await cluster.settle(60_000)).toBeDefined()
@@ -18,4 +19,5 @@ export async function expectDropWithLittleTraffic(count: keyof typeof bytesBefor
   expect(areAll('INUSE')).toBe(true)
   first!.kill({ power: true })
   expect(await cluster.until(() => areAll(undefined), 3000, 10)).toBeDefined()
+  return cluster
 }
