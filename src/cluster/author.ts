@@ -56,7 +56,9 @@ export class Author {
   }
 
   #restoreLasting(channel: AnyChannel, { key, entry, expiry }: KeptEntry): void {
-    const endOf = (ttlMs: number): End => this.#lasting.endOnDisk(expiry?.endMs ?? this.#clock.wallMs() + ttlMs, ttlMs)
+    // A value with a signal must not pass for expired: other nodes still show it, and need the deletion.
+    const endMs = expiry?.ttlMs === 0 ? undefined : expiry?.endMs
+    const endOf = (ttlMs: number): End => this.#lasting.endOnDisk(endMs ?? this.#clock.wallMs() + ttlMs, ttlMs)
     this.#write(channel, key, entry, {}, endOf)
     if (expiry === undefined || !this.#isNewest(channel, key)) return
     if (expiry.ttlMs === 0) return this.#end(channel, key)

@@ -93,6 +93,8 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
     // Only the disk tells the time of a deletion. Otherwise it is later than its victim, and may be later than all.
     const [, deletedAt = Infinity] = isDeletion ? ((host.server.disk.get(`entry/${channel}/${key}`) ?? []) as [null?, number?]) : []
     writes.push({ id, value, time: isDeletion ? deletedAt : timeOf(), at: clock.now(), node, victim, ttlMs, binding })
+    const later = [...host.knows].find(({ id: other, time }) => other === id && time >= writes.at(-1)!.time && time < Infinity)
+    if (later !== undefined) fail(13, `${name} writes ${id} with an earlier time than a write that it has heard of`)
     host.knows.add(writes.at(-1)!)
     log(name, 'writes', id, value, 'at', writes.at(-1)!.time, ttlMs, binding && 'with a signal')
   }

@@ -43,7 +43,10 @@ test.each([...seeds(30), takeOver])('invariants 1, 5, 8, 10, 14 and 15 hold in t
   })
 })
 
-test.each(seeds(40))('invariants 1, 12 and 13 hold in the random history %i of lasting values', async (seed) => {
+/** A server restarts that has set a value with both a signal and a time to live. */
+const boundAndBrief = 119
+
+test.each([...seeds(40), boundAndBrief])('invariants 1, 12 and 13 hold in the random history %i of lasting values', async (seed) => {
   await simulateLasting(seed).catch((cause: Error) => {
     throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --lasting --verbose`, { cause })
   })

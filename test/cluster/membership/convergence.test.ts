@@ -59,8 +59,8 @@ test.for([7, 18])('invariants 1 and 14: two sites of %i converge over the one li
   line.isOut = false
   expect(await cluster.until(() => showAll(servers), 15_000, 100)).toBeDefined()
   const losses = lossesOf(servers)
-  // Gossipsub takes 250 ms to change its mesh. What was published meanwhile is fetched after the next heartbeat of its author.
-  await cluster.pass(250 + 200 * size + 200)
+  // Gossipsub takes 250 ms to change its mesh. What was published meanwhile is fetched hop by hop, after each heartbeat of its author.
+  await cluster.pass(250 + 3 * 200 * size)
   for (const writer of [servers[size - 1]!, servers.at(-1)!]) {
     void writer.node.set('device_state', writer.name, 'RINGING')
     await cluster.pass(200)
