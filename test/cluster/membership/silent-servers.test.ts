@@ -2,7 +2,9 @@ import { VirtualCluster } from 'lampfield/testing'
 import { expect, test } from 'vitest'
 import { expectDropWithLittleTraffic } from './silent-server.ts'
 
-test.for([10, 32] as const)('%s servers drop a silent one within 3 s, and need little traffic', expectDropWithLittleTraffic)
+test.for([10, 32] as const)('%s servers drop a silent one within 3 s, and need little traffic', async (count) => {
+  await expectDropWithLittleTraffic(count)
+})
 
 test.for([
   [0, 1],
