@@ -1,6 +1,6 @@
 /** Any connected cluster converges. `../topologies.ts` has the random histories, and `live/convergence.test.ts` real nodes. */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer, VirtualServer, ...VirtualServer[]]
 const namesOf = (first: number, last: number): string[] => Array.from({ length: last - first + 1 }, (_, index) => `server${first + index}`)
@@ -187,6 +187,21 @@ test('a server that restarts during the planned restart of another one has the s
   expect(shows(b, a)).toBe(true)
   await cluster.pass(31_000)
   expect([shows(b, a), shows(c, a)]).toEqual([false, false])
+})
+
+test('invariant 10: a planned restart is no crash, although the server is pinged after its goodbye and its port then refuses', async () => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [stays, restarts] = (await cluster.add(2)) as Servers
+  await light(restarts)
+  await cluster.pass(5000)
+  const losses = lossesOf([stays])
+  vi.spyOn(stays.network, 'isRefused').mockResolvedValue(true)
+  // A busy machine takes its time to close the connections.
+  const close = restarts.network.stop.bind(restarts.network)
+  vi.spyOn(restarts.network, 'stop').mockImplementation(() => cluster.pass(500).then(close))
+  await restarts.stop({ returnMs: 10_000 })
+  await cluster.pass(5000)
+  expect(losses).toEqual([])
 })
 
 test('a server that is back from a planned restart is reported as alive again', async () => {
