@@ -11,11 +11,9 @@ const serversMax = 256
 
 export class Roster {
   #servers: readonly KnownServer[]
-  #text: string
 
   constructor(readonly store: Pick<NodeStore, 'servers' | 'keepServers'>) {
     this.#servers = store.servers
-    this.#text = JSON.stringify(this.#servers)
   }
 
   get servers(): readonly KnownServer[] {
@@ -49,11 +47,9 @@ export class Roster {
       (server.name !== '' || !taken.has(server.addresses[0]!))
     const absent = this.#servers.filter(isKept).map((server) => (left.has(server.peer) ? { ...server, addresses: [] } : server))
     absent.sort((a, b) => Number(a.addresses.length === 0) - Number(b.addresses.length === 0))
-    this.#servers = [...live, ...absent].slice(0, serversMax)
-    const text = JSON.stringify(this.#servers)
-    if (text === this.#text) return false
-    this.#text = text
-    this.store.keepServers(this.#servers)
+    const servers = [...live, ...absent].slice(0, serversMax)
+    if (JSON.stringify(servers) === JSON.stringify(this.#servers)) return false
+    this.store.keepServers((this.#servers = servers))
     return true
   }
 }

@@ -45,7 +45,7 @@ export class BulkWriter {
       const current = allowed.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
       this.#demandRoom(current)
       const skipped = { expired: allowed.length - current.length, forwardings: values.length - allowed.length }
-      await inSteps(
+      await changeAll(
         current,
         ({ key, value, expiresAt }) =>
           this.node.set(databaseChannel, key, value, expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) }),
@@ -58,7 +58,7 @@ export class BulkWriter {
     return this.#inTurn(async () => {
       if (!/[^/]/.test(family)) throw invalid('name the family to delete, such as desk')
       const values = this.node.list(databaseChannel).filter(({ key }) => isInFamily(key, family))
-      await inSteps(
+      await changeAll(
         values,
         ({ key }) => this.node.unset(databaseChannel, key),
         (done) => report({ done, total: values.length, expired: 0, forwardings: 0 }),
@@ -88,7 +88,7 @@ export class BulkWriter {
 }
 
 /** A full disk does not stop it, because the node has such values in memory and writes them later. Its error follows the last step. */
-async function inSteps(
+async function changeAll(
   values: readonly DatabaseValue[],
   change: (value: DatabaseValue) => Promise<unknown>,
   report: (done: number) => void,

@@ -176,6 +176,14 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     t.expect(await branch.run(hasAlarm, 'MTU')).toBe(true)
   })
 
+  test('the alarm also comes when the handshake succeeds, and the first packet after it is too large', async (t) => {
+    const { host, lines } = await connect(t, { mtu: 700 })
+    await start(t, host, 'office')
+    const branch = await start(t, lines[0]!.host, 'branch')
+    await branch.until(hasAlarm, 'MTU')
+    t.expect(await branch.run(async ({ node }) => (await node.check()).agreed)).toBe(false)
+  })
+
   test.for([[[]], [clusterKey]])('a port forward without a node behind it is named, and no key is blamed (%#)', async ([key], t) => {
     const { host, lines } = await connect(t, {})
     // As Docker's proxy and HAProxy do it.

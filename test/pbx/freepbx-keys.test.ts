@@ -111,8 +111,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
 
   test('the setup says where pickup cannot work', async () => {
     const setUpWith = async (change: string): Promise<string> => {
-      await a.run(`cd /etc/asterisk; cp extensions_additional.conf /root/; sed -i '${change}' extensions_additional.conf`)
-      return a.run('lampfield asterisk setup; cat /root/extensions_additional.conf >/etc/asterisk/extensions_additional.conf')
+      await a.run(`cd /etc/asterisk; cp extensions_additional.conf /var/tmp/; sed -i '${change}' extensions_additional.conf`)
+      return a.run('lampfield asterisk setup; cat /var/tmp/extensions_additional.conf >/etc/asterisk/extensions_additional.conf')
     }
     expect(await setUpWith('/^OUT_[34]/d')).toContain('note: Pickup with ** reaches no other server')
     expect(await setUpWith('s/(3,${EXTEN})/(3,${EXTEN:1})/')).toMatch(/note: Pickup .* the trunk sister have one/)

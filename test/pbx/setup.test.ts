@@ -50,7 +50,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   }
   /** A server as Debian installs it, with these files, on which Lampfield has never run. */
   async function begin(files: Files): Promise<void> {
-    await server.run('systemctl stop; rm -rf /etc/asterisk /etc/lampfield; cp -a /root/asterisk /etc/; : >/var/log/asterisk/messages')
+    await server.run('systemctl stop; rm -rf /etc/asterisk /etc/lampfield; cp -a /var/tmp/asterisk /etc/; : >/var/log/asterisk/messages')
     await write({ 'pjsip.conf': udp + phones, ...files })
     await restartAsterisk()
   }
@@ -104,7 +104,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   beforeAll(async () => {
     ;[server, other] = (await startPbxServers(life, [plain, plain])) as [PbxServer, PbxServer]
     hasChanSip = (await server.console('module show like chan_sip')).includes('Running')
-    await server.run('cp -a /etc/asterisk /root/')
+    await server.run('cp -a /etc/asterisk /var/tmp/')
     await Promise.all([other.run('lampfield asterisk setup --yes'), once(server.spawn(['node', '-e', database]).stdout!, 'data')])
   })
 
@@ -205,8 +205,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
     expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
     expect(await attempt('lampfield asterisk setup --dry-run')).toBe('No file needs a change.\nexit 0')
 
-    await server.write('/root/provider', transport('provider', '127.0.0.5'))
-    await server.run('cd /etc/asterisk; cat pjsip.conf >>/root/provider; cat /root/provider >pjsip.conf')
+    await server.write('/var/tmp/provider', transport('provider', '127.0.0.5'))
+    await server.run('cd /etc/asterisk; cat pjsip.conf >>/var/tmp/provider; cat /var/tmp/provider >pjsip.conf')
     await restartAsterisk()
     expect(await attempt('lampfield asterisk status')).toMatch(/"lampfield asterisk setup" must run again[^]*exit 1$/)
     expect(await attempt('lampfield asterisk setup')).toMatch(/exit 0$/)
@@ -282,10 +282,12 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
     const before = await now()
     const isRestored = async (): Promise<void> => expect(await now()).toEqual(before)
 
-    const output = text(server.spawn(['setsid', '--wait', 'sh', '-c', 'echo $$ >/root/pid; exec lampfield asterisk setup --yes']).stdout!)
+    const output = text(
+      server.spawn(['setsid', '--wait', 'sh', '-c', 'echo $$ >/var/tmp/pid; exec lampfield asterisk setup --yes']).stdout!,
+    )
     await until(async () => (await server.console('pjsip list endpoints')).includes('lampfield'))
     // A terminal sends it to the whole group.
-    await server.run('kill -INT -$(cat /root/pid)')
+    await server.run('kill -INT -$(cat /var/tmp/pid)')
     expect(await output).toMatch(/has restored all files.\nproblem: The setup was interrupted/)
     await isRestored()
 
