@@ -51,6 +51,8 @@ export class Line {
   readonly address: string = `10.78.${this.#number}.2`
   /** No packet passes. */
   isOut = false
+  /** It is added to the round trip. */
+  delayMs = 0
   /** What the line has carried, with the headers of IP and TCP. */
   readonly bytes = { up: 0, down: 0 }
 
@@ -106,7 +108,7 @@ export class Line {
         if (this.isOut || packet.length > mtu || busyUntil > now + bufferMs) continue
         this.bytes[way] += packet.length
         busyUntil = Math.max(busyUntil, now) + (8 * packet.length) / kbitPerSecond
-        if (queue.push({ packet, at: busyUntil + roundTripMs / 2 }) === 1) deliver()
+        if (queue.push({ packet, at: busyUntil + (roundTripMs + this.delayMs) / 2 }) === 1) deliver()
       }
     })
   }

@@ -13,8 +13,11 @@ const restartThenSnapshot = [968, 8] as const
 /** A server whose clock was ahead and the copy of its disk start with one incarnation. */
 const equalTwins = [290, 3] as const
 
+/** A server is suspended at the end of a suspicion, and the suspect returns meanwhile. */
+const lateSuspension = [57, 8] as const
+
 // Most clusters have two or three servers. There, no other server makes up for a fault.
-test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), restartThenSnapshot, equalTwins])(
+test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), restartThenSnapshot, equalTwins, lateSuspension])(
   'invariants 1 to 10 hold in the random history %i of %i servers',
   async (seed, size) => {
     await simulate(seed, { size }).catch((cause: Error) => {

@@ -80,6 +80,15 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     for (const index of [0, 2]) await servers[index]!.until(({ node }) => node.get('device_state', 'branch0') === undefined)
   })
 
+  test('no lamp changes in an outage of 5 s that is followed by 2 s of delay', async (t) => {
+    const { lines, servers } = await startSites(t, { nat: true, roundTripMs: 100 })
+    lines[0]!.isOut = true
+    await pass(5000)
+    Object.assign(lines[0]!, { isOut: false, delayMs: 2000 })
+    await pass(20_000)
+    t.expect(await lostLamps(servers)).toEqual([])
+  })
+
   test('no lamp changes while a backup fills 1 Mbit/s, and a node that restarts meanwhile connects', async (t) => {
     const { host, lines, servers } = await startSites(t, { kbitPerSecond: 1000, bufferMs: 3000, nat: true })
     await lines[0]!.backUp(t, host, officeAddress)

@@ -5,7 +5,7 @@ import { handshakeTrips } from '../network/limits.ts'
 export const ring = { neighbours: 2, ping: 0.4, late: 0.5 } as const
 
 /** The longest outage of a WAN link that changes no state. */
-export const outageMs = 10_000
+const outageMs = 10_000
 
 /** The timeout of a WAN link: an outage, 3 s to notice its end, and a new connection with a sync. From 15 to 60 s. */
 export const lineMs = (roundTripMs: number): number =>
@@ -21,6 +21,8 @@ export interface Timeouts {
   /** From the suspicion to death, which also needs `leastMs` of silence. */
   readonly refuteMs: number
   readonly leastMs: number
+  /** A silent connection is replaced after this time. */
+  readonly closeMs: number
   /** What `members` shows: a silent member is dead after this time at the latest. */
   readonly silenceMs: number
   /** A member that restarts gets this time beside that which it asked for, to find out anew how slow its link is. */
@@ -32,7 +34,8 @@ export interface Timeouts {
  *
  * - Near, in heartbeats: the ring pings it within 0.5, and it is dead 0.8 + 1.65 later, which is less than 3. A pause of 2 is survived.
  * - Near, and its ring neighbours are silent too: dead after 1.8 intervals + 0.4 + 2.45, or after 2.5 intervals + 1.65 if it is relayed.
- * - Far: suspect after half of `farMs`, and dead after the whole.
+ * - Far: suspect after half of `farMs`, and dead after the whole. TCP doubles its pauses, so the old connection can resume as late as 12.5 s
+ *   into an outage of 5 s with 2 s of delay. It is replaced after that, which leaves time for a handshake after an outage of 10 s.
  * - Without forwarding, each relay delays the evidence by `repeatMs`. Five of them fit between `askMs` and `quietMs`: a diameter of 6.
  */
 export function timeouts(heartbeatMs: number, { nextMs, isConnected }: { nextMs: number; isConnected: boolean }, farMs: number): Timeouts {
@@ -40,7 +43,7 @@ export function timeouts(heartbeatMs: number, { nextMs, isConnected }: { nextMs:
   const silenceMs = Math.max(farMs, 3 * heartbeatMs)
   if (farMs === 0) {
     const [repeatMs, ackMs, refuteMs] = [0.2 * heartbeatMs, 0.8 * heartbeatMs, 1.65 * heartbeatMs]
-    return { askMs, repeatMs, quietMs, ackMs, refuteMs, leastMs: 0, silenceMs, returnMs: 0 }
+    return { askMs, repeatMs, quietMs, ackMs, refuteMs, leastMs: 0, closeMs: ackMs + refuteMs, silenceMs, returnMs: 0 }
   }
   const halfMs = silenceMs / 2
   return {
@@ -50,6 +53,7 @@ export function timeouts(heartbeatMs: number, { nextMs, isConnected }: { nextMs:
     ackMs: halfMs,
     refuteMs: halfMs,
     leastMs: silenceMs,
+    closeMs: Math.max(outageMs + 2750, halfMs),
     silenceMs,
     returnMs: 2 * silenceMs,
   }

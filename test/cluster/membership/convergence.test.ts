@@ -148,24 +148,32 @@ test('two servers connect again when their link of 3 ms gets 2 s of delay', asyn
   expect([losses, offices[0].node.members()[1]!.distance]).toEqual([[], 'far'])
 })
 
+// The round trip decides when TCP retransmits. With 100 and 400 ms it just misses the end of an outage of 5 s.
 test.for([
-  [10_000, 0],
-  [0, 4000],
-  [5000, 1000],
-  [5000, 2000],
-] as const)('invariant 10: no lamp goes out in an outage of %i ms that is followed by %i ms of delay', async ([outMs, delayMs]) => {
-  const { cluster, line } = await startBranches(2, 2)
-  const losses = lossesOf(cluster.servers)
-  for (let round = 0; round < 8; round += 1) {
-    line.isOut = true
-    await cluster.pass(outMs)
-    ;[line.isOut, line.delayMs] = [false, delayMs]
-    await cluster.pass(30_000)
-    line.delayMs = 0
-    await cluster.pass(20_000 + 2000 * cluster.random())
-  }
-  expect(losses).toEqual([])
-})
+  [10_000, 0, 40],
+  [10_000, 0, 170],
+  [0, 4000, 40],
+  [5000, 1000, 40],
+  [5000, 1000, 100],
+  [5000, 2000, 40],
+  [5000, 2000, 100],
+  [5000, 2000, 400],
+] as const)(
+  'invariant 10: no lamp goes out in an outage of %i ms and then %i ms of delay, at %i ms',
+  async ([outMs, delayMs, roundTripMs]) => {
+    const { cluster, line } = await startBranches(2, 2, roundTripMs)
+    const losses = lossesOf(cluster.servers)
+    for (let round = 0; round < 8; round += 1) {
+      line.isOut = true
+      await cluster.pass(outMs)
+      ;[line.isOut, line.delayMs] = [false, delayMs]
+      await cluster.pass(30_000)
+      line.delayMs = 0
+      await cluster.pass(20_000 + 2000 * cluster.random())
+    }
+    expect(losses).toEqual([])
+  },
+)
 
 test('invariant 5: the states of a dead branch end after 15 s, although a neighbour restarts and asks for a minute', async () => {
   const { cluster, offices, branches } = await startBranches(2, 2)
