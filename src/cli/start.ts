@@ -11,6 +11,7 @@ import { pinoLog, systemClock, type Log, type LogLevel } from '../cluster/enviro
 import { interfaceEntityId } from '../cluster/network/identity.ts'
 import { createNode, type Node } from '../cluster/node.ts'
 import { isStoreOf01 } from '../cluster/storage/storage-0.1.ts'
+import { connectionsFact } from '../control/connections.ts'
 import type { ControlServer } from '../control/server.ts'
 import { faultsError, readConfiguration, type Configuration, type Flags, type SettingView } from './configuration.ts'
 import { Hooks } from './hooks.ts'
@@ -164,6 +165,7 @@ class Service {
     const follow = this.#settings.asterisk.follow.join()
     return {
       version: this.#version,
+      ...connectionsFact(this.#node.members()),
       ...(page && { page }),
       ...(follow && { follow }),
       ...(status && { asterisk: status.connected ? 'connected' : 'silent' }),

@@ -11,6 +11,7 @@ import { parseDeviceState } from '../model/device-state.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
 import { hintState, type Hint } from '../model/hint.ts'
 import { messagesMax, parseMailbox, type MailboxCounts } from '../model/mailbox.ts'
+import { connectionsOf } from './connections.ts'
 import type { EventStreams } from './events.ts'
 import type { History } from './history.ts'
 import { leftoverNotes } from './leftovers.ts'
@@ -92,11 +93,11 @@ export function nodeRoutes(app: App, { node, streams, program, startedAt, stats 
   })
   app.get('/settings', about('listSettings', 'All settings, and where each value comes from', listOf(schemas.Setting)), () => settings())
   app.get('/stats', about('getStats', 'All counters and gauges', schemas.Stats), () => stats())
-  app.get('/logLevel', about('getLogLevel', 'What is logged', schemas.LogLevelView), () => ({ level: logLevel.level }))
+  app.get('/logLevel', about('getLogLevel', 'The log level', schemas.LogLevelView), () => ({ level: logLevel.level }))
   const input = { querystring: schemas.LogLevelView }
   app.put(
     '/logLevel',
-    does('setLogLevel', 'Changes what is logged, until the configuration is read again', input),
+    does('setLogLevel', 'Changes the log level, until the configuration is read again', input),
     async ({ query }, reply) => {
       logLevel.level = query.level
       return reply.code(204).send(null)
@@ -122,10 +123,12 @@ export function clusterRoutes(app: App, { node, history }: Sources): void {
   const isListed = ({ channel }: { readonly channel: string }): boolean =>
     channel !== 'shared_db' || node.channels().some((own) => own.channel === channel && own.keys > 0)
   app.get('/members', about('listMembers', 'All servers of the cluster', listOf(schemas.Member)), () =>
-    node.members().map(({ facts, roundTripMs = null, ...member }) => {
+    node.members().map((view, _, all) => {
+      const { facts, roundTripMs = null, ...member } = view
       const { version = null, page = null } = facts
       const asterisk = (['connected', 'silent'] as const).find((word) => word === facts['asterisk']) ?? null
-      return { ...member, channels: member.channels.filter(isListed), roundTripMs, version, page, asterisk }
+      const connections = connectionsOf(view, all)
+      return { ...member, channels: member.channels.filter(isListed), roundTripMs, version, page, asterisk, connections }
     }),
   )
   app.get('/channels', about('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)), () =>
@@ -183,7 +186,7 @@ export function keyOf(node: Node, channel: string, written: string): string {
 /** Asterisk's `/deviceStates`: reads the cluster state, and writes what this server reports. */
 export function deviceStateRoutes(app: App, { node }: Sources): void {
   const params = pathEnd('The device, such as `Custom:night`')
-  const search = { querystring: Type.Object({ pattern: Type.Optional(Type.String({ description: '`*` stands for any text.' })) }) }
+  const search = { querystring: Type.Object({ pattern: Type.Optional(Type.String({ description: '`*` matches any string.' })) }) }
   const value = {
     params,
     querystring: Type.Object({ deviceState: Type.String({ description: 'Such as INUSE, in any case.' }), ttlMs: schemas.ttlMs }),
@@ -234,10 +237,10 @@ export function mailboxRoutes(app: App, { node }: Sources): void {
     old_messages: oldMessages,
     new_messages: newMessages,
   })
-  app.get('/mailboxes', about('listMailboxes', 'The messages of all mailboxes', listOf(schemas.Mailbox)), () =>
+  app.get('/mailboxes', about('listMailboxes', 'The message counts of all mailboxes', listOf(schemas.Mailbox)), () =>
     node.list('mwi').map(({ key, value }) => view(key, value)),
   )
-  app.get('/mailboxes/*', about('getMailbox', 'The messages of a mailbox', schemas.Mailbox, { params }), ({ params }) => {
+  app.get('/mailboxes/*', about('getMailbox', 'The message counts of a mailbox', schemas.Mailbox, { params }), ({ params }) => {
     const name = parseMailbox(params['*'])
     const known = node.get('mwi', name)
     if (known !== undefined) return view(name, known)
@@ -264,13 +267,16 @@ export function eventRoute(app: App, { streams }: Sources): void {
   const querystring = Type.Object({
     types: Type.String({ default: 'change,member,alarm', description: `Any of ${schemas.eventTypes.join(', ')}, with commas between.` }),
     channel: Type.Optional(Type.String({ description: 'Default: all channels.' })),
-    pattern: Type.String({ default: '*', description: 'Only keys that match. `*` stands for any text.' }),
+    pattern: Type.String({ default: '*', description: 'Only keys that match. `*` matches any string.' }),
     snapshot: Type.Boolean({ default: false, description: 'Whether the cluster state comes first.' }),
     gatherMs: Type.Integer({ default: 8, minimum: 0, maximum: 1000, description: 'Events within this time are sent together.' }),
     lastEventId: Type.Optional(Type.String({ maxLength: 64, description: 'The same as the header Last-Event-ID.' })),
     past: Type.Integer({ default: 0, minimum: 0, maximum: 1000, description: 'Begin with so many events that happened before.' }),
     reader: Type.Optional(
-      Type.String({ maxLength: 64, description: 'Any text. Of the streams with the same one, only the newest 4 stay open.' }),
+      Type.String({
+        maxLength: 64,
+        description: 'Identifies the client. Of the streams with the same string, only the newest 4 stay open.',
+      }),
     ),
   })
   const summary =

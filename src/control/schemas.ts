@@ -53,7 +53,7 @@ export type Place = Static<typeof Place>
 export const Mailbox = shape('Mailbox', { name: text, old_messages: messages, new_messages: messages })
 export type Mailbox = Static<typeof Mailbox>
 
-/** A text for the dialplan. The key begins with its family: `desk/100`. */
+/** A shared value for the dialplan. The key begins with its family: `desk/100`. */
 export const DatabaseValue = shape('DatabaseValue', { key: text, value: text, expiresAt })
 export type DatabaseValue = Static<typeof DatabaseValue>
 
@@ -67,7 +67,7 @@ export const Progress = shape('Progress', {
 export type Progress = Static<typeof Progress>
 
 export const ttlMs = Type.Optional(
-  Type.Integer({ minimum: 1, description: 'It is withdrawn after so many milliseconds, unless it is set again.' }),
+  Type.Integer({ minimum: 1, description: 'It expires after so many milliseconds, unless it is set again.' }),
 )
 
 const MemberStatus = Type.Enum(['self', 'alive', 'suspect', 'dead', 'left'])
@@ -79,18 +79,23 @@ export const Member = shape('Member', {
   status: MemberStatus,
   standby: Type.Optional(Type.Boolean({ description: 'Whether its node stands by, because its Asterisk does not run.' })),
   connected: flag,
+  connections: Type.Optional(
+    Type.Immutable(
+      Type.Array(text, { description: 'The peer IDs of its direct connections. Among more than 9 servers, only those with this node.' }),
+    ),
+  ),
   addresses: listOf(text),
   channels: listOf(Type.Object({ channel: text, publish: flag, subscribe: flag })),
   incarnation: count,
   statusForMs: milliseconds,
   heardAgoMs: milliseconds,
   roundTripMs: orNull(milliseconds),
-  distance: Type.Optional(Type.Enum(['near', 'far'], { description: 'far: it is behind a line to another site.' })),
-  silenceMaxMs: Type.Optional(Type.Number({ description: 'For how long it can be silent before its states cease to count.' })),
+  distance: Type.Optional(Type.Enum(['near', 'far'], { description: 'far: it is across a WAN link.' })),
+  silenceMaxMs: Type.Optional(Type.Number({ description: 'For how long it can be silent before its states are discarded.' })),
   complete: Type.Boolean({ description: 'Whether this node has all updates of the member.' }),
   entries: count,
   alarms: listOf(text),
-  version: orNull(Type.String({ description: 'The version of its program. Null: release 0.2.0 does not tell it.' })),
+  version: orNull(Type.String({ description: 'The version of its daemon. Null: release 0.2.0 does not report it.' })),
   page: orNull(Type.String({ description: 'The address of its own page.' })),
   asterisk: orNull(
     Type.Enum(['connected', 'silent'], { description: 'Whether its Asterisk answers. Null: it has no bridge, or is older.' }),

@@ -1,9 +1,10 @@
-import { execFileSync, spawn } from 'node:child_process'
+import { execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer, request } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import axe from 'axe-core'
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
 import { afterAll, beforeAll, expect, test as anyTest, vi } from 'vitest'
@@ -185,6 +186,13 @@ test('a silent Asterisk, a server that died and a lost connection are announced'
   await alpha.server.useHttp({ host: '127.0.0.1', port: Number(port) })
   await page.locator('#connection', { hasText: 'Live' }).waitFor()
   await page.close()
+})
+
+test('the command for the screenshot shows three daemons, each connected with both others', async () => {
+  const path = join(alpha.directory, 'screenshot.png')
+  const { stdout } = await promisify(execFile)('npm', ['run', 'screenshot', path], { cwd: root })
+  expect(stdout).toContain('3 servers alive, 0 dead, 3 connections')
+  expect(readFileSync(path).subarray(1, 4).toString()).toBe('PNG')
 })
 
 test('the page works behind a proxy that serves it under a path', async () => {

@@ -36,6 +36,8 @@ export async function ask<Answer>(path: string, method = 'GET', waitMs = answerM
   throw response.status === 401 ? new Refusal(detail) : new Error(detail)
 }
 
+export const isHere = ({ status }: Member): boolean => status !== 'dead' && status !== 'left'
+
 /** What the page knows of the cluster. It keeps itself up to date, and calls `onChange`. */
 export class Live {
   node: NodeInfo | undefined

@@ -5,9 +5,9 @@ import { useRef, useState } from 'preact/hooks'
 import type { Member } from '../schemas.ts'
 import { CheckResult, Explain, Forget } from './dialogs.tsx'
 import { Lamps } from './lamps.tsx'
-import { Live } from './live.ts'
+import { isHere, Live } from './live.ts'
 import { searchFor } from './search.ts'
-import { Feed, Hints, isHere, Mailboxes, Servers, SetState, Values } from './side.tsx'
+import { Feed, Hints, Mailboxes, Servers, SetState, Values } from './side.tsx'
 import { clockTime } from './words.ts'
 
 const noticeMs = 6000

@@ -6,13 +6,13 @@ import { combineDeviceStates, type DeviceState } from '../../model/device-state.
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import type { Member, StreamedEvent } from '../schemas.ts'
 import { Name } from './lamps.tsx'
-import { ask, type Live } from './live.ts'
+import { ask, isHere, type Live } from './live.ts'
 import type { Findable, Search } from './search.ts'
+import { ServerMap } from './server-map.tsx'
 import { clockTime, expiryNote, messagesOf, shortTime, span, wordOf, words } from './words.ts'
 
 /** A long list grows by so many lines. */
 const listStep = 50
-export const isHere = ({ status }: Member): boolean => status !== 'dead' && status !== 'left'
 
 interface ServersProps {
   readonly members: readonly Member[]
@@ -76,34 +76,6 @@ export function Servers({ members, onChoose, onForget }: ServersProps): JSX.Elem
         ))}
       </ul>
     </section>
-  )
-}
-
-/** This server, its connections, and the dead servers behind a line. A map of many servers would be unreadable. */
-function ServerMap({ members: [self, ...others] }: { readonly members: readonly Member[] }): JSX.Element | null {
-  const dead = others.filter(({ status }) => status === 'dead')
-  const here = others.filter(isHere)
-  const rows = Math.max(here.length, dead.length)
-  if (self === undefined || rows === 0 || rows > 8) return null
-  const height = rows * 46 + (dead.length > 0 ? 24 : 10)
-  const place = (member: Member, x: number, y: number): JSX.Element => (
-    <g key={member.peer} data-status={member.status}>
-      {member !== self && <line class={member.connected ? '' : 'indirect'} x1="40" y1={height / 2 - 8} x2={x} y2={y} />}
-      <circle cx={x} cy={y} r="8" />
-      <text x={x} y={y + 21}>
-        {member.name.slice(0, 16)}
-      </text>
-    </g>
-  )
-  const column = (column: readonly Member[], x: number, down = 0): JSX.Element[] =>
-    column.map((member, index) => place(member, x, ((index + 0.5) * height) / column.length - 8 + down))
-  return (
-    <svg class="map" viewBox={`0 0 340 ${height}`} role="img" aria-label={`${here.length + 1} servers alive, ${dead.length} dead`}>
-      {dead.length > 0 && <line class="cut" x1="240" y1="0" x2="240" y2={height} />}
-      {column(dead, 296, 14)}
-      {column(here, dead.length > 0 ? 180 : 260)}
-      {place(self, 40, height / 2 - 8)}
-    </svg>
   )
 }
 

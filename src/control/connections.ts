@@ -1,0 +1,27 @@
+/** Who is connected with whom. A node knows only its own connections, so each daemon publishes them as a fact, for the map on the page. */
+import type { MemberView } from '../cluster/views.ts'
+
+/** The page draws no larger cluster, and there each new connection would be a message to all. */
+const othersMax = 8
+
+/** The end of a peer ID tells it from the others of a small cluster. */
+const tagOf = ({ peer }: MemberView): string => peer.slice(-8)
+
+/** The fact that a node publishes, from the members that it lists. */
+export function connectionsFact(members: readonly MemberView[]): { readonly connections?: string } {
+  const others = members.filter(({ status }) => status === 'alive' || status === 'suspect')
+  if (others.length > othersMax) return {}
+  return { connections: others.flatMap((other) => (other.connected ? tagOf(other) : [])).join() }
+}
+
+/** The peer IDs of the members with which this one is connected. One end of a connection is enough to report it, unless the other denies it. */
+export function connectionsOf(member: MemberView, members: readonly MemberView[]): string[] {
+  const reports = (from: MemberView, to: MemberView): boolean | undefined => {
+    if (from.status === 'dead' || from.status === 'left') return false
+    return from.status === 'self' ? to.connected : from.facts['connections']?.split(',').includes(tagOf(to))
+  }
+  return members.flatMap((other) => {
+    const ends = other === member ? [] : [reports(member, other), reports(other, member)]
+    return ends.includes(true) && !ends.includes(false) ? other.peer : []
+  })
+}
