@@ -1,26 +1,36 @@
 import { execFile, execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync } from 'node:fs'
-import { join } from 'node:path'
+import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { build, type BuildOptions, type Plugin } from 'esbuild'
+import { build, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
 const cache = join(root, 'node_modules', '.cache')
 
-const forNode: BuildOptions = {
-  bundle: true,
-  external: ['classic-level'],
-  platform: 'node',
-  format: 'esm',
-  banner: { js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)" },
+/** Suites run side by side and build the same programs, so a file appears whole or not at all. */
+async function buildForNode(source: string, outfile: string, plugins: Plugin[] = []): Promise<string> {
+  const { outputFiles } = await build({
+    entryPoints: [source],
+    outfile,
+    plugins,
+    write: false,
+    bundle: true,
+    external: ['classic-level'],
+    platform: 'node',
+    format: 'esm',
+    banner: { js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)" },
+  })
+  const part = `${outfile}.${process.pid}`
+  mkdirSync(dirname(outfile), { recursive: true })
+  writeFileSync(part, outputFiles[0]!.contents, { mode: 0o755 })
+  renameSync(part, outfile)
+  return outfile
 }
 
 /** Builds a program of this repository as one file with its libraries, which starts in a third of the time. Returns the path of the file. */
-export async function bundle(source: string, plugins: Plugin[] = []): Promise<string> {
+export function bundle(source: string, plugins: Plugin[] = []): Promise<string> {
   // From here it finds the package and classic-level.
-  const outfile = join(cache, `lampfield-${source.replaceAll('/', '-')}.mjs`)
-  await build({ ...forNode, entryPoints: [join(root, source)], outfile, plugins })
-  return outfile
+  return buildForNode(join(root, source), join(cache, `lampfield-${source.replaceAll('/', '-')}.mjs`), plugins)
 }
 
 /** Builds the Debian package. Returns the name of the file, which is in the directory of this repository. */
@@ -37,14 +47,14 @@ export async function bundleRevision(revision: string, source = 'cli/main'): Pro
   const directory = join(cache, `lampfield-${revision}`)
   const outfile = join(directory, `dist/${source}.js`)
   if (existsSync(outfile)) return outfile
-  if (!existsSync(join(directory, 'dist'))) unpack(revision, directory)
-  await build({ ...forNode, entryPoints: [join(directory, `src/${source}.ts`)], outfile })
-  return outfile
+  if (!existsSync(directory)) unpack(revision, directory)
+  return buildForNode(join(directory, `src/${source}.ts`), outfile)
 }
 
 function unpack(revision: string, directory: string): void {
-  mkdirSync(directory, { recursive: true })
-  const run = (command: string): void => void execFileSync('sh', ['-c', command, 'sh', revision, directory], { cwd: root, stdio: 'pipe' })
+  const part = `${directory}.${process.pid}`
+  mkdirSync(part, { recursive: true })
+  const run = (command: string): void => void execFileSync('sh', ['-c', command, 'sh', revision, part], { cwd: root, stdio: 'pipe' })
   try {
     run('git cat-file -e "$1^{commit}"')
   } catch (cause) {
@@ -53,4 +63,7 @@ function unpack(revision: string, directory: string): void {
   }
   run('git archive "$1" package.json package-lock.json src | tar -x -C "$2"')
   run('cd "$2" && npm ci --omit=dev --ignore-scripts --prefer-offline --no-audit --no-fund')
+  // Another suite can have been quicker.
+  if (existsSync(directory)) rmSync(part, { recursive: true })
+  else renameSync(part, directory)
 }

@@ -11,7 +11,7 @@ const long = [
 ]
 /** Tests that start other processes, or need the rights of root. */
 const live = ['test/live/**/*.test.ts']
-/** Tests that unpack a Debian system with a real Asterisk once, and start servers from it. */
+/** Tests that unpack Debian systems once, and start servers from it. */
 const pbx = ['test/pbx/**/*.test.ts']
 
 const config: ViteUserConfig = defineConfig({
@@ -25,7 +25,8 @@ const config: ViteUserConfig = defineConfig({
     maxWorkers: 2,
     projects: [
       { extends: true, test: { name: 'virtual', include: virtual, exclude: long } },
-      { extends: true, test: { name: 'long', include: long } },
+      // In CI they get only the processor time that real servers leave.
+      { extends: true, test: { name: 'long', include: long, testTimeout: 1_500_000 } },
       { extends: true, test: { name: 'local', include: ['test/**/*.test.ts'], exclude: [...virtual, ...long, ...live, ...pbx] } },
       // Real processes share two small cores, so one file runs after the other.
       { extends: true, test: { name: 'live', include: live, sequence: { groupOrder: 1 }, fileParallelism: false } },

@@ -1,4 +1,4 @@
-/** `invite` and `join` without systemd. live/debian.test.ts has them with the service. */
+/** `invite` and `join` without systemd. pbx/debian.test.ts has them with the service. */
 import {
   chownSync,
   existsSync,

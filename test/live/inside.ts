@@ -1,6 +1,5 @@
 /** A node in a process of its own, which runs the functions that a test sends: see `Server` in site.ts. */
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 import { runInThisContext } from 'node:vm'
 import { createNode, type Node, type NodeEvents, type NodeOptions } from '../../src/index.ts'
@@ -10,9 +9,10 @@ export interface Inside {
   readonly node: Node
   readonly events: readonly { readonly at: number; readonly type: keyof NodeEvents; readonly detail: any }[]
   readonly warnings: readonly string[]
-  measureSteps(): void
-  /** The longest time between two turns of the event loop, and the most CPU time that one turn took, since the last call. */
-  takeLongest(): { readonly ms: number; readonly cpuMs: number }
+  /** From now on it counts the work of each turn of the event loop, as lookups and writes in maps: every entry passes through some. */
+  countWork(): void
+  /** The work of the longest turn since the last call, and that of all. */
+  takeWork(): { readonly longest: number; readonly total: number }
 }
 
 export interface Task {
@@ -31,26 +31,30 @@ for (const type of ['change', 'entry', 'member', 'alarm'] as const) {
   node.addEventListener(type, ({ detail }) => void events.push({ at: Date.now(), type, detail }))
 }
 
-/** The CPU time of the main thread. That of the garbage collector's threads is not part of it. */
-const cpuMs = (): number => Number(readFileSync('/proc/self/schedstat', 'latin1').split(' ')[0]) / 1e6
-let longest = { ms: 0, cpuMs: 0 }
-function measureSteps(): void {
-  let last = { ms: performance.now(), cpuMs: cpuMs() }
-  setInterval(() => {
-    const now = { ms: performance.now(), cpuMs: cpuMs() }
-    longest = { ms: Math.max(longest.ms, now.ms - last.ms), cpuMs: Math.max(longest.cpuMs, now.cpuMs - last.cpuMs) }
-    last = now
-  }, 5)
+let work = { longest: 0, total: 0 }
+function countWork(): void {
+  let inTurn = 0
+  const endTurn = (): void => {
+    work = { longest: Math.max(work.longest, inTurn), total: work.total + inTurn }
+    inTurn = 0
+  }
+  for (const name of ['get', 'set'] as const) {
+    const method = Reflect.get(Map.prototype, name) as (...args: unknown[]) => unknown
+    Reflect.set(Map.prototype, name, function (this: unknown, key: unknown, value: unknown) {
+      if ((inTurn += 1) === 1) setImmediate(endTurn)
+      return method.call(this, key, value)
+    })
+  }
 }
 
 const inside: Inside = {
   node,
   events,
   warnings,
-  measureSteps,
-  takeLongest() {
-    const taken = longest
-    longest = { ms: 0, cpuMs: 0 }
+  countWork,
+  takeWork() {
+    const taken = work
+    work = { longest: 0, total: 0 }
     return taken
   },
 }

@@ -15,18 +15,17 @@ async function setAll({ node }: Inside, count: number, state: string): Promise<v
 const hasAll = ({ node }: Inside, count: number, state: string): boolean =>
   node.channels()[0]!.keys === count && node.get('device_state', `PJSIP/phone-${count - 1}`) === state
 
-test('with 100,000 entries of one server, no server stands still for more than 100 ms', async (t) => {
+test('with 100,000 entries of one server, each server does its work in short turns of the event loop', async (t) => {
   const servers = await startAll(t, [{}, {}])
   const [author, copy] = servers as [Server, Server]
   const expectShortSteps = async (phase: string): Promise<void> => {
-    const longest = await Promise.all(servers.map((server) => server.run((inside) => inside.takeLongest())))
-    process.stderr.write(
-      `${phase}: the longest steps took ${longest.map(({ ms, cpuMs }) => `${Math.round(cpuMs)} ms of CPU (${Math.round(ms)} ms)`).join(', ')}\n`,
-    )
-    // Other processes on this machine can make a step last longer, but they do not change its CPU time.
-    for (const { cpuMs } of longest) expect(cpuMs).toBeLessThan(100)
+    const work = await Promise.all(servers.map((server) => server.run((inside) => inside.takeWork())))
+    process.stderr.write(`${phase}: the longest turns did ${work.map(({ longest, total }) => `${longest} of ${total}`).join(', ')}\n`)
+    expect(work.at(-1)!.total).toBeGreaterThan(count)
+    // Each entry takes 19 operations or more, so no turn handles much more than a tenth of them.
+    for (const { longest } of work) expect(longest).toBeLessThan(2 * count)
   }
-  for (const server of servers) await server.run((inside) => inside.measureSteps())
+  for (const server of servers) await server.run((inside) => inside.countWork())
   await author.run(setAll, count, 'INUSE')
   await copy.until(hasAll, count, 'INUSE')
   await expectShortSteps('new entries')
@@ -36,7 +35,7 @@ test('with 100,000 entries of one server, no server stands still for more than 1
   const peers = await author.run(({ node }) => node.addresses())
   const late = await Server.start(t, { peers })
   servers.push(late)
-  await late.run((inside) => inside.measureSteps())
+  await late.run((inside) => inside.countWork())
   await late.until(hasAll, count, 'RINGING')
   await expectShortSteps('a new server')
 })

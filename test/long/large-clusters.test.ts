@@ -4,7 +4,6 @@ import { expectDropWithLittleTraffic } from '../cluster/membership/silent-server
 // To connect all pairs of 200 servers takes minutes, so one cluster serves all checks.
 test.for([100, 200] as const)(
   '%s servers need little traffic, drop a silent one within 3 s, and see a change and a crash',
-  { timeout: 1_200_000 },
   async (count) => {
     const cluster = await expectDropWithLittleTraffic(count)
     const [silent, first, ...others] = cluster.servers

@@ -37,8 +37,8 @@ const flagTable = (flags: Readonly<Record<string, string>>): string =>
 export function commandsPage(): string {
   return page(
     'Commands',
-    wrap(`Most commands ask the node that runs on this machine, and need the rights of root or of its user. The exit code is 0, 1 if something is
-      not well, or 2 for a usage error. Every command takes these flags:`),
+    wrap(`Most commands query the node that runs on this machine, and need the rights of root or of its user. The exit code is 0, 1 if there is
+      a problem, or 2 for a usage error. Every command takes these flags:`),
     flagTable(commonFlags),
     ...commands.flatMap(({ usage, help, options = {}, examples = [] }) => [
       `## ${code(usage)}`,
@@ -52,9 +52,9 @@ export function commandsPage(): string {
 export function settingsPage(): string {
   return page(
     'Settings',
-    wrap(`Settings stand in \`/etc/lampfield/lampfield.conf\`, as \`name = value\` below their section. A comment begins with \`;\`. An
+    wrap(`Settings are in \`/etc/lampfield/lampfield.conf\`, as \`name = value\` below their section. A comment begins with \`;\`. An
       environment variable overrides the file. A setting of \`[general]\` is also a flag of \`lampfield start\`, which overrides both: \`key_file\`
-      is \`--key-file\`. A list can stand on several lines. A relative path begins at the directory of the file.`),
+      is \`--key-file\`. A list can span several lines. A path is relative to the directory of the file.`),
     ...[...new Set(rows.map(({ section }) => section))].flatMap((section) => [
       `## [${section}]`,
       table(
@@ -88,7 +88,7 @@ export function httpPage({ paths }: any): string {
   return page(
     'HTTP',
     wrap(`A node serves these routes at the address of its setting \`http\`: see [Monitoring](../monitoring.md#the-page). Any address but loopback
-      needs the token, as a bearer token or as the password. Parameters stand in the query or in the body. Names and shapes follow the REST
+      needs the token, as a bearer token or as the password. Parameters are in the query or in the body. Names and shapes follow the REST
       interface of Asterisk, and \`/api/v1/openapi.json\` of a running node describes every answer.`),
     table(['route', 'meaning', 'parameters'], routes),
   )

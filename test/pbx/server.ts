@@ -195,6 +195,8 @@ export async function startPbxServers(
       const name = `pbx${index + 1}`
       const server = await PbxServer.boot(life, hosts[index]!, roots[index]!, name)
       await server.run(`hostname ${name}; mkdir -p /run/asterisk /etc/lampfield; chown asterisk: /run/asterisk`)
+      // As Debian's installer writes it. Asterisk looks up its own name at the start, and would wait half a minute for a name server.
+      await server.write('/etc/hosts', `127.0.0.1 localhost\n127.0.1.1 ${name}\n`)
       await server.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node /srv${program} "$@"\n`)
       await server.write('/usr/local/bin/systemctl', systemctl)
       for (const [file, text] of Object.entries({ 'manager.conf': manager, ...files })) await server.write(`/etc/asterisk/${file}`, text)

@@ -63,7 +63,7 @@ test.for([0, 100])(
 /** A million take some minutes. */
 const names = Number(process.env['NAMES'] ?? 150_000)
 
-test(`invariant 7: memory and disk stay flat over ${names} names`, { timeout: 2 * names }, async () => {
+test(`invariant 7: memory and disk stay flat over ${names} names`, { timeout: 10 * names }, async () => {
   setFlagsFromString('--expose-gc')
   const heap = (): number => (runInNewContext('gc')(), process.memoryUsage().heapUsed)
   const cluster = new VirtualCluster({ seed: 1 })
