@@ -1,4 +1,4 @@
-/** A head office and a branch behind a line, with the kernel's TCP. */
+/** A head office and a branch behind a WAN link, with the kernel's TCP. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Lan } from '../test/lan.ts'
 import { addRouter, Line, type LineOptions } from '../test/line.ts'

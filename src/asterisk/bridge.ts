@@ -31,7 +31,7 @@ const stoodStillMs = 2000
 /** Asterisk repeats each publication within its lifetime. After so many lifetimes without one it has lost them, and is asked again. */
 const lifetimesMax = 2.5
 
-/** A node that starts switches off no lamp in Asterisk until it has joined, within these times. Servers behind slow lines need long. */
+/** A node that starts switches off no lamp in Asterisk until it has joined, within these times. Servers behind slow links need long. */
 const settleMs = { least: 5000, most: 2 * lineMs(Number.POSITIVE_INFINITY) }
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */

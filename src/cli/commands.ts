@@ -20,7 +20,7 @@ export interface Command {
   /** Help by flag, such as `--channel <event>`. */
   readonly options?: Readonly<Record<string, string>>
   readonly examples?: readonly string[]
-  /** Resolves with false if something is not well: the exit code is then 1. */
+  /** Resolves with false if there is a problem: the exit code is then 1. */
   readonly run: (call: Call) => Promise<boolean | void>
 }
 
@@ -51,7 +51,7 @@ function query<Answer>({ ask, show, isWell = () => true, ...command }: Query<Ans
   }
 }
 
-const forOption = { '--for <duration>': 'withdraw it after this time, such as 30s or 1h30m, unless it is set again' }
+const forOption = { '--for <duration>': 'let it expire after this time, such as 30s or 1h30m, unless it is set again' }
 const ttlOf = ({ for: duration }: Call['options']): number | undefined => (duration === undefined ? undefined : lifetimeMs(duration))
 
 /** All commands that ask the running node. */
@@ -101,7 +101,7 @@ export const queries: readonly Command[] = [
   }),
   {
     usage: 'forget <server>',
-    help: 'Drops a server that was taken away from the lists of all servers. If it comes back, it is a member as before.',
+    help: 'Removes a decommissioned server from the member lists of all servers. If it returns, it joins as before.',
     examples: ['forget pbx3'],
     async run({ client, args: [server = ''], terminal }) {
       if (await client.forget(server)) return true
@@ -165,7 +165,7 @@ export const queries: readonly Command[] = [
   },
   query({
     usage: 'mailboxes',
-    help: 'Lists the messages that wait in each mailbox.',
+    help: 'Lists the message counts (MWI) of all mailboxes.',
     ask: (client) => client.mailboxes(),
     show: (mailboxes, output) =>
       mailboxes.length === 0
@@ -174,7 +174,7 @@ export const queries: readonly Command[] = [
   }),
   query({
     usage: 'mwi get <mailbox>',
-    help: 'Prints how many messages wait in a mailbox. Exits with 1 if no live server reports it.',
+    help: 'Prints the message counts of a mailbox. Exits with 1 if no live server reports it.',
     examples: ['mwi get 100@default'],
     ask: async (client, [mailbox = '']) => (await client.mailbox(parseMailbox(mailbox))) ?? null,
     show: (found) => (found === null ? 'no live server reports this mailbox' : `${found.new_messages} new, ${found.old_messages} old`),
@@ -200,7 +200,7 @@ export const queries: readonly Command[] = [
   },
   query({
     usage: 'db show [family]',
-    help: 'Lists the texts that all servers share for their dialplans.',
+    help: 'Lists the shared values: strings that all servers store for their dialplans.',
     examples: ['db show desk'],
     ask: (client, [family]) => client.values(family),
     show: (values, output) =>
@@ -210,7 +210,7 @@ export const queries: readonly Command[] = [
   }),
   {
     usage: 'db get <family> <key>',
-    help: 'Prints a shared text. Exits with 1 if there is no such key.',
+    help: 'Prints a shared value. Exits with 1 if there is no such key.',
     examples: ['db get desk 104'],
     async run({ client, args, terminal: { stdout, stderr } }) {
       const found = await client.value(args.join('/'))
@@ -221,14 +221,14 @@ export const queries: readonly Command[] = [
   },
   {
     usage: 'db put <family> <key> <value>',
-    help: 'Sets a text for all servers. It counts until it is changed, also when this server has ended.',
+    help: 'Sets a shared value on all servers. It stays until it is changed, even if this server stops or crashes.',
     options: forOption,
     examples: ['db put desk 104 5001'],
     run: ({ client, args: [family, key, value = ''], options }) => client.putValue(`${family}/${key}`, value, ttlOf(options)),
   },
   {
     usage: 'db del <family> <key>',
-    help: 'Deletes a shared text for all servers.',
+    help: 'Deletes a shared value on all servers.',
     examples: ['db del desk 104'],
     async run({ client, args, terminal }) {
       if (!(await client.deleteValue(args.join('/')))) terminal.stderr.write(`there is no key ${args.join('/')}\n`)
@@ -236,19 +236,19 @@ export const queries: readonly Command[] = [
   },
   {
     usage: 'db deltree <family> [keytree]',
-    help: 'Deletes all shared texts of a family for all servers. Exits with 1 if there is none.',
+    help: 'Deletes all shared values of a family on all servers. Exits with 1 if there is none.',
     examples: ['db deltree desk', 'db deltree AMPUSER 104'],
     run: ({ client, args, terminal }) => deleteFamily(client, args.join('/'), terminal),
   },
   {
     usage: 'db export [family]',
-    help: 'Prints the shared texts as CSV, for a backup or a spreadsheet.',
+    help: 'Prints the shared values as CSV, for a backup or a spreadsheet.',
     examples: ['db export > values.csv'],
     run: async ({ client, args: [family], terminal }) => void terminal.stdout.write(csvOf(await client.values(family))),
   },
   {
     usage: 'db import <file> [family]',
-    help: 'Sets the shared texts of a file, or none if it has a fault. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Other keys stay as they are.',
+    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Other keys stay as they are.',
     examples: ['db import values.csv', 'db import values.csv desk'],
     run: ({ client, args: [file = '', family], terminal }) => importFile(client, file, family, terminal),
   },
@@ -270,7 +270,7 @@ export const queries: readonly Command[] = [
     usage: 'explain <device>',
     help: 'Shows why a device has its state: what each server reports, and the rule that decided.',
     options: {
-      '--channel <event>': 'device_state, mwi or shared_db (default: the one that has this name)',
+      '--channel <event>': 'device_state, mwi or shared_db (default: the one that has this key)',
       '--since <duration>': 'also show what happened since then, such as 30m or 1h',
     },
     examples: ['explain Custom:mystate', 'explain PJSIP/alice --since 1h', 'explain 100@default', 'explain desk/104'],
@@ -369,7 +369,7 @@ export const queries: readonly Command[] = [
   }),
   query({
     usage: 'asterisk status',
-    help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also names causes in the configuration of Asterisk.',
+    help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also reports causes in the configuration of Asterisk.',
     ask: (client, _, options, env) => asteriskStatus(client, options, env),
     show: ({ problems, ...status }, output) =>
       [

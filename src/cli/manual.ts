@@ -31,7 +31,7 @@ The configuration. "lampfield config sample" prints all settings with their mean
 .I /var/lib/lampfield
 The data directory of the service.
 .SH EXIT STATUS
-0, 1 if something is not well, or 2 for a usage error.
+0, 1 if there is a problem, or 2 for a usage error.
 `
 }
 

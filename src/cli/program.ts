@@ -36,8 +36,8 @@ const { version } = JSON.parse(readFileSync(new URL('../../package.json', import
 /** The flags that every command takes. */
 export const commonFlags = {
   '--data-dir <directory>': 'the data directory of the node (LAMPFIELD_DATA_DIR)',
-  '--node <address>': 'ask a node on another machine, at the address of its page: https://pbx2:8090',
-  '--token-file <file>': 'the token that this node asks for',
+  '--node <address>': 'query a node on another machine, at the address of its page: https://pbx2:8090',
+  '--token-file <file>': 'the file with the HTTP token of that node',
 }
 
 const configFlag = { '--config <file>': `the configuration file (default: ${systemConfFile}, if it exists)` }
@@ -82,7 +82,7 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'config check [file]',
-    help: 'Names what is wrong with a configuration file, and exits with 1 then. It prints 20 faults and counts the others; --json has all. It also reads an old ais.conf or res_corosync.conf.',
+    help: 'Reports the errors in a configuration file, and exits with 1 if there are any. It prints 20 and counts the others; --json has all. It also reads an old ais.conf or res_corosync.conf.',
     options: { '--json': 'print JSON' },
     examples: ['config check', 'config check /etc/asterisk/res_corosync.conf'],
     async run({ args: [file], options: { json }, terminal: { env, stdout } }) {
@@ -104,10 +104,10 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'invite',
-    help: 'Prints the line with which other servers join this cluster. It contains the cluster key. If there is none yet, it makes one and restarts the node.',
+    help: 'Prints the invitation with which other servers join this cluster. It contains the cluster key. If there is no key yet, it generates one and restarts the node.',
     options: {
       ...configFlag,
-      '--address <host>': 'where others reach this server, if that is a name or lies behind NAT',
+      '--address <host>': 'where others reach this server, if that is a host name or the server is behind NAT',
       '--yes': 'do not ask',
     },
     examples: ['invite', 'invite --address pbx1.example.com'],
@@ -115,14 +115,14 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'join [line...]',
-    help: 'Joins the cluster of the line that "lampfield invite" printed. Without an argument it reads the line from standard input, where other users cannot see it. It writes key and settings, restarts the node, and exits with 1 if it meets no other server.',
-    options: { ...configFlag, '--yes': 'do not ask before it leaves servers with another key' },
+    help: 'Joins a cluster with the invitation that "lampfield invite" printed. Without an argument it reads the invitation from standard input, where other users cannot see it. It writes the key and the settings, restarts the node, and exits with 1 if it reaches no other server.',
+    options: { ...configFlag, '--yes': 'do not ask before leaving a cluster that has another key' },
     examples: ['join', 'join < invitation.txt'],
     run: join,
   },
   {
     usage: 'keygen <file>',
-    help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do all this by themselves.',
+    help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do this automatically.',
     examples: ['keygen /etc/lampfield/cluster.key'],
     async run({ args: [file = ''], terminal }) {
       // Its nodes could not connect any more.
@@ -163,7 +163,7 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'systemd',
-    help: 'Prints a systemd unit that runs this program as a service.',
+    help: 'Prints a systemd unit that runs the daemon as a service.',
     options: { ...configFlag, '--user <name>': 'the user of the service (default: lampfield)' },
     examples: ['systemd > /etc/systemd/system/lampfield.service'],
     run: async ({ options: { config, user = 'lampfield' }, terminal }) =>
@@ -226,7 +226,7 @@ const otherVerbs = {
   restart: 'run "systemctl restart lampfield"',
 }
 
-/** Runs a command line. Resolves with the exit code: 0, 1 if something is not well, or 2 for a usage error. */
+/** Runs a command line. Resolves with the exit code: 0, 1 if there is a problem, or 2 for a usage error. */
 export async function run(args: readonly string[], terminal: Terminal): Promise<number> {
   let isWell = true
   const parser = createParser(terminal, async (command, parsed) => {

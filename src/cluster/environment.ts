@@ -4,9 +4,9 @@
 export type Cancel = () => void
 
 export interface Clock {
-  /** Milliseconds since 1970. They can jump, so never measure a duration with them. */
+  /** Milliseconds since 1970. The wall clock can jump, so never measure a duration with it. */
   wallMs(): number
-  /** Milliseconds that never go back. All deadlines use them. */
+  /** Milliseconds of a monotonic clock. All deadlines use it. */
   now(): number
   /** Calls once after `delayMs`. With 0 it calls when the current turn of the event loop is over. */
   after(delayMs: number, task: () => void): Cancel

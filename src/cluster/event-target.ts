@@ -9,7 +9,7 @@ export interface NodeEvent<Detail> {
 }
 
 export interface ListenerOptions {
-  /** Ends the registration. */
+  /** Removes the listener. */
   readonly signal?: AbortSignal | undefined
   /** Default false. */
   readonly once?: boolean

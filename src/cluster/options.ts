@@ -26,7 +26,7 @@ import type { Storage } from './storage/storage.ts'
 
 /** How a node takes part in a channel. */
 export interface ChannelOption {
-  /** `device_state`, `mwi`, `shared_db` (the texts of `lampfield db`), or your own definition. */
+  /** `device_state`, `mwi`, `shared_db` (the values of `lampfield db`), or your own definition. */
   readonly channel: ChannelReference
   /** Default true. */
   readonly publish?: boolean
@@ -43,13 +43,13 @@ export interface NodeOptions {
    * this machine and the directory.
    */
   readonly entityId?: string
-  /** For people. Default: the host name. */
+  /** The display name. Default: the host name. */
   readonly name?: string
   /** Where the node keeps its entity ID, persistent entries and the addresses of other nodes. Default: it keeps nothing. */
   readonly dataDirectory?: string
   /** Default: `device_state` and `mwi`. */
   readonly channels?: readonly (ChannelOption | ChannelReference)[]
-  /** Device patterns, such as `Custom:night*`, whose newest entry counts. All others are combined as in Asterisk. */
+  /** Device patterns, such as `Custom:night*`, for which the last write wins. All others are combined as in Asterisk. */
   readonly latestDevices?: readonly string[]
   /**
    * Addresses to listen on: `10.0.0.7:4001` or multiaddresses. Discovery uses the same network cards. Default: port 4001 of every card, or a free
@@ -66,14 +66,11 @@ export interface NodeOptions {
    */
   readonly clusterKey?: Uint8Array | string | readonly (Uint8Array | string)[] | undefined
   /**
-   * Who can connect while there is no cluster key. `known`: loopback, private addresses, servers that are heard by multicast on the own link,
-   * `peers`, and the addresses of members. Default `everyone`, with an alarm if this node has a public address.
+   * Who can connect while there is no cluster key. `known`: loopback, private addresses, servers that mDNS discovers on the local link, `peers`, and the addresses of members. Default `everyone`, with an alarm if this node has a public address.
    */
   readonly admit?: 'everyone' | 'known'
   /**
-   * Milliseconds between two heartbeats, from 100 to 60,000. A silent node is dropped within 3 of them, whatever the size of the cluster. One that
-   * stands still for 2 of them is not. When many of n nodes fall silent together, it takes up to 2.5 + max(n, 10) / 4. One behind a line to
-   * another site gets at least 15 s. Give all nodes the same. Default 1000.
+   * Milliseconds between two heartbeats, from 100 to 60,000. A silent node is dropped within 3 of them, whatever the size of the cluster. One that stalls for 2 of them is not. When many of n nodes fall silent together, it takes up to 2.5 + max(n, 10) / 4. The timeout of one across a WAN link is at least 15 s. Use the same value on all nodes. Default 1000.
    */
   readonly heartbeatMs?: number
   /**

@@ -13,7 +13,7 @@ export interface MemberView {
   readonly status: MemberStatus
   /** Whether it stands by: see `Node.standBy`. */
   readonly standby: boolean
-  /** Whether this node has a direct connection to it. A member without one is reached through others. */
+  /** Whether this node has a direct connection to it. A member without one is reached through relays. */
   readonly connected: boolean
   readonly addresses: readonly string[]
   readonly channels: readonly ChannelRole[]
@@ -25,16 +25,16 @@ export interface MemberView {
   readonly heardAgoMs: number
   /** The last measured time of a sync request and its response. Undefined without a direct connection. */
   readonly roundTripMs: number | undefined
-  /** `far`: it is behind a line to another site. */
+  /** `far`: it is across a WAN link. */
   readonly distance: 'near' | 'far'
-  /** For how long it can be silent before its entries cease to count. */
+  /** For how long it can be silent before its entries are discarded. */
   readonly silenceMaxMs: number
   /** Whether this node has all its updates. */
   readonly complete: boolean
   readonly entries: number
   /** What an administrator should know about it, as sentences. */
   readonly alarms: readonly string[]
-  /** What its program tells of itself: see `Node.introduce`. */
+  /** The metadata of its application: see `Node.introduce`. */
   readonly facts: Readonly<Record<string, string>>
 }
 
@@ -67,7 +67,7 @@ export interface EntryView<Value = unknown> {
   /** When it was published: milliseconds since 1970 by the server's clock. 0 for a mailbox that was empty when first reported. */
   readonly time: number
   readonly status: MemberStatus
-  /** Whether it counts in the cluster state. */
+  /** Whether the reducer uses it. */
   readonly counted: boolean
   /** When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent if it does not. */
   readonly expiresAt?: number
@@ -82,7 +82,7 @@ export interface Explanation {
   readonly entries: readonly EntryView[]
   /** The rule that decided, as a sentence. */
   readonly rule: string
-  /** Of a value that outlives its server: who set it. */
+  /** For a lasting value: the entity that set it. */
   readonly setBy?: EntityId
   /** When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent if it does not. */
   readonly expiresAt?: number
@@ -99,7 +99,7 @@ export interface CheckedMember {
 
 /** The result of a comparison with all members. */
 export interface CheckReport {
-  /** True when this node has joined, all members agree and there is no alarm. Members that have left, or are heard only through others, do not matter. */
+  /** True when this node has joined, all members agree and there is no alarm. Members that have left, or are reached only through relays, are not compared. */
   readonly agreed: boolean
   readonly members: readonly CheckedMember[]
   readonly alarms: readonly string[]
@@ -128,7 +128,7 @@ export interface ChangeEvent<Value = unknown> {
   /** Undefined when no live node published the key. */
   readonly before: Value | undefined
   readonly after: Value | undefined
-  /** The entity whose entry, arrival or end caused the change. */
+  /** The entity whose entry, join or departure caused the change. */
   readonly by: EntityId
 }
 
@@ -140,7 +140,7 @@ export interface EntryEvent<Value = unknown> {
   readonly channel: string
   readonly key: string
   readonly entity: EntityId
-  /** Undefined when the server withdrew the entry, or does not count any longer. */
+  /** Undefined when the server withdrew the entry, or its entries were discarded. */
   readonly value: Value | undefined
   /** As in `EntryView`. Of a withdrawn entry: when this node noticed. */
   readonly time: number
@@ -155,7 +155,7 @@ export interface MemberEvent {
   readonly to: MemberStatus
 }
 
-/** An administrator should know this. */
+/** A condition that needs an administrator. */
 export interface AlarmEvent {
   readonly kind:
     | 'entity-conflict'
@@ -172,7 +172,7 @@ export interface AlarmEvent {
     | 'partner-missing'
   readonly entity: EntityId
   readonly sentence: string
-  /** Alarms last: each one begins and ends. */
+  /** Each alarm is emitted when it is raised, and when it clears. */
   readonly phase: 'begun' | 'over'
 }
 

@@ -67,7 +67,7 @@ export function socketPath(dataDirectory: string): string {
 }
 
 export interface EventRequest {
-  /** `*` stands for any text. */
+  /** `*` matches any string. */
   readonly pattern?: string | undefined
   readonly channel?: string | undefined
   /** Default: all but `entry`. */

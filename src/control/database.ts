@@ -28,30 +28,38 @@ export function databaseRoutes(app: App, { node }: Sources): void {
       expiring: Type.Boolean({ default: false, description: 'Only values that expire.' }),
     }),
   }
-  app.get(`${apiRoot}/db`, about('listValues', 'The texts of a family', listOf(DatabaseValue), search), ({ query: { family, expiring } }) =>
-    node.list(channel).filter(({ key, expiresAt }) => isInFamily(key, family) && (!expiring || expiresAt !== undefined)),
+  app.get(
+    `${apiRoot}/db`,
+    about('listValues', 'The shared values of a family', listOf(DatabaseValue), search),
+    ({ query: { family, expiring } }) =>
+      node.list(channel).filter(({ key, expiresAt }) => isInFamily(key, family) && (!expiring || expiresAt !== undefined)),
   )
-  app.get(path, about('getValue', 'The text of a key', DatabaseValue, { params }), ({ params: { '*': key } }) => {
+  app.get(path, about('getValue', 'The shared value of a key', DatabaseValue, { params }), ({ params: { '*': key } }) => {
     const { value, expiresAt } = node.explain(channel, key)
     if (typeof value === 'string') return { key, value, ...(expiresAt !== undefined && { expiresAt }) }
     throw notFound(`there is no key ${key}`)
   })
-  app.put(path, does('putValue', 'Sets the text of a key for all servers', written), async ({ params, query }, reply) => {
+  app.put(path, does('putValue', 'Sets the shared value of a key on all servers', written), async ({ params, query }, reply) => {
     await put(node, params['*'], query.value, { ttlMs: query.ttlMs })
     return reply.code(204).send(null)
   })
-  app.delete(path, does('deleteValue', 'Deletes a key for all servers', { params }), async ({ params }, reply) => {
+  app.delete(path, does('deleteValue', 'Deletes a key on all servers', { params }), async ({ params }, reply) => {
     if (await node.unset(channel, params['*'])) return reply.code(204).send(null)
     throw notFound(`there is no key ${params['*']}`)
   })
 
   const plain = (description: string) => ({ 200: { description, content: { 'text/plain': { schema: Type.String() } } } })
-  const read = about('getValueText', 'The text of a key, for a dialplan', Type.String(), { params }).schema
+  const read = about('getValueText', 'The shared value of a key, for a dialplan', Type.String(), { params }).schema
   const value = plain('The text and nothing else. It is empty if there is no such key, as with the function DB.')
   app.get('/db/*', { schema: { ...read, response: { ...read.response, ...value } } }, async ({ params }, reply) =>
     reply.type('text/plain; charset=utf-8').send(node.get(channel, params['*']) ?? ''),
   )
-  const write = about('putValueText', 'Sets the text of a key from a dialplan. An empty one deletes the key', Type.String(), written).schema
+  const write = about(
+    'putValueText',
+    'Sets the shared value of a key from a dialplan. An empty one deletes the key',
+    Type.String(),
+    written,
+  ).schema
   app.post('/db/*', { schema: { ...write, response: { ...write.response, ...plain('`ok`') } } }, async ({ params, query }, reply) => {
     await (query.value === '' ? node.unset(channel, params['*']) : put(node, params['*'], query.value, { ttlMs: query.ttlMs }))
     return reply.type('text/plain; charset=utf-8').send('ok')
@@ -66,7 +74,7 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
   const lines = { 200: { description, content: { [linesType]: { schema: Type.Unsafe<Readable>(Progress) } } } }
 
   const body = Type.Object({ values: Type.Array(DatabaseValue, { maxItems: importLimits.values }) })
-  const summary = 'Sets many texts for all servers, or none if one is refused. It skips expired ones and the family CF'
+  const summary = 'Sets many shared values on all servers, or none if one is refused. It skips expired ones and the family CF'
   const write = about('importValues', summary, Progress).schema
   app.post(
     `${apiRoot}/db`,
@@ -78,7 +86,7 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
   )
 
   const querystring = Type.Object({ family: Type.String({ description: 'Such as `desk` or `AMPUSER/100`.' }) })
-  const remove = about('deleteValues', 'Deletes all keys of a family for all servers', Progress, { querystring }).schema
+  const remove = about('deleteValues', 'Deletes all keys of a family on all servers', Progress, { querystring }).schema
   app.delete(`${apiRoot}/db`, { schema: { ...remove, response: { ...remove.response, ...lines } } }, async ({ query }, reply) => {
     const progress = await progressOf((report) => writer.deleteFamily(query.family, report))
     return reply.type(linesType).send(progress)

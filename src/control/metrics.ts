@@ -19,7 +19,7 @@ const totals: Readonly<Record<string, string>> = {
   hook_failures: 'Runs of the hook that failed or exceeded their time limit.',
   hook_changes_dropped: 'Changes for which the hook did not run, because too many were waiting.',
   asterisk_received: 'States received from Asterisk.',
-  asterisk_published: 'States given to Asterisk.',
+  asterisk_published: 'States published to Asterisk.',
   asterisk_malformed: 'SIP datagrams that could not be read.',
   asterisk_refused: 'SIP datagrams from another address than that of Asterisk.',
   http_refused: 'HTTP requests refused for their token, host or origin.',
@@ -80,13 +80,13 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
       )
     addEach('member_complete', '1 if this node has all states of the server.', ({ complete }) => Number(complete))
     addEach('member_entries', 'States that the server reports.', ({ entries }) => entries)
-    addEach('member_far', '1 if the server is behind a line to another site.', ({ distance }) => Number(distance === 'far'))
+    addEach('member_far', '1 if the server is across a WAN link.', ({ distance }) => Number(distance === 'far'))
     addEach(
       'member_silence_max_seconds',
       'For how long the server can be silent before its states are dropped.',
       ({ silenceMaxMs }) => silenceMaxMs / 1000,
     )
-    addEach('member_round_trip_seconds', 'The time of a question and its answer.', ({ roundTripMs = Number.NaN }) => roundTripMs / 1000)
+    addEach('member_round_trip_seconds', 'The round-trip time of a sync request.', ({ roundTripMs = Number.NaN }) => roundTripMs / 1000)
     // The library for the process calls some gauges totals. Prometheus accepts this only where the type is open.
     const ofProcess = (await lasting.metrics()).replaceAll(/^(# TYPE \w+_total) gauge$/gm, '$1 untyped')
     return reply.type(registry.contentType).send(`${await registry.metrics()}\n${ofProcess}\n${delays.text()}`)

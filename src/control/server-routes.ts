@@ -9,7 +9,7 @@ export function serverRoutes(app: App, { node }: Sources): void {
   const search = {
     querystring: Type.Object({
       channel: Type.String({ default: 'device_state' }),
-      pattern: Type.String({ default: '*', description: '`*` stands for any text.' }),
+      pattern: Type.String({ default: '*', description: '`*` matches any string.' }),
       server: Type.Optional(Type.String({ description: 'Its name or entity ID. If it is dead, these are its last known states.' })),
     }),
   }
@@ -22,7 +22,7 @@ export function serverRoutes(app: App, { node }: Sources): void {
       return [...node.entries(channel, pattern, { server })].sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)))
     },
   )
-  const about204 = about('forgetServer', 'Drops a server that was taken away from the lists of all nodes', Type.Null(), {
+  const about204 = about('forgetServer', 'Removes a decommissioned server from the member lists of all nodes', Type.Null(), {
     params: pathEnd('The name or entity ID of a server that is dead or has left'),
   })
   app.delete(`${apiRoot}/members/*`, about204, async ({ params: { '*': server } }) => {

@@ -12,8 +12,8 @@ export interface Channel<Value, Summary = Value> {
   /** A lower-case letter, then up to 31 lower-case letters, digits or underscores. */
   readonly name: string
   /**
-   * Checks each value that the program sets, and each one that arrives from other nodes. Values must be JSON, with at most 4,096 characters. A
-   * value of another node for which the check or the reducer throws is left out, and an alarm names it.
+   * Validates each value that your application sets, and each one that arrives from other nodes. Values must be JSON, with at most 4,096 characters. A
+   * value of another node for which the validator or the reducer throws is ignored, and an alarm is raised.
    */
   readonly value: (value: unknown) => value is Value
   /** Combines the entries of all live nodes: `{ name, reduce }`. A function gets a key and returns its reducer, always the same one. */
@@ -24,15 +24,15 @@ export interface Channel<Value, Summary = Value> {
    */
   readonly persistent?: boolean | ((key: string) => boolean)
   /**
-   * Whether the newest value of a key counts until it is changed or unset, by any node, also when the node that set it has ended. The reducer
-   * then gets this one entry, so it cannot add or compare values. The value null stands for a key that was unset. Default: no key.
+   * Whether a key is a last-writer-wins register: its newest value stays until any node changes or unsets it, even if its author is down. The reducer
+   * then gets this one entry, so it cannot add or compare values. The value null is reserved for a key that was unset. Default: no key.
    */
   readonly lasting?: boolean | ((key: string) => boolean)
   /** @internal Whether `Node.forget` unsets the lasting keys that only the forgotten server has. */
   readonly isForgottenWithServer?: boolean
-  /** States why the check refuses a value, or returns undefined. A schema does. */
+  /** Returns why the validator rejects a value, or undefined. A schema provides it. */
   readonly valueFault?: (value: unknown) => string | undefined
-  /** States what is wrong with a key, or returns undefined. Default: every name is right. */
+  /** Returns what is wrong with a key, or undefined. Default: every key is valid. */
   readonly keyFault?: (key: string) => string | undefined
   /**
    * Describes settings that must be equal on all nodes, such as patterns that choose a reducer. `check` reports nodes where it differs.
@@ -41,7 +41,7 @@ export interface Channel<Value, Summary = Value> {
   readonly rule?: string
 }
 
-/** A schema in the common form of zod, valibot, arktype and others (standardschema.dev). It must check at once, and it changes no value. */
+/** A schema in the common form of zod, valibot, arktype and others (standardschema.dev). It must validate synchronously. Its transformations are not applied. */
 export interface StandardSchema<Value> {
   readonly '~standard': {
     readonly version: 1
@@ -55,11 +55,11 @@ export interface StandardSchema<Value> {
 export interface ChannelDefinition<Value, Summary = Value> extends Omit<Channel<Value, Summary>, 'value' | 'reducer'> {
   /** As in `Channel`: a function, or a schema. */
   readonly value: Channel<Value>['value'] | StandardSchema<Value>
-  /** As in `Channel`. Default: the newest value counts. */
+  /** As in `Channel`. Default: the last write wins. */
   readonly reducer?: Channel<NoInfer<Value>, Summary>['reducer']
 }
 
-/** Any channel. The checks of a channel run before its functions see a value. */
+/** Any channel. The validators of a channel run before its functions see a value. */
 export type AnyChannel = Channel<any, any>
 
 /** A channel by its definition, which gives typed values, or by its name. */

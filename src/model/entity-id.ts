@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { invalid } from './error.ts'
 
-/** Names one PBX server: six bytes, as in `01:23:45:67:89:ab`. */
+/** Identifies one PBX server: six bytes, as in `01:23:45:67:89:ab`. */
 export type EntityId = string
 
 const none = '00:00:00:00:00:00'

@@ -12,7 +12,7 @@ export function nameFault(name: unknown, maxBytes: number = nameMaxBytes): strin
   return name.isWellFormed() ? undefined : 'a name must be well-formed Unicode'
 }
 
-/** A test for names that match one of the patterns. `*` stands for any text; case matters, as in Asterisk. */
+/** A test for names that match one of the patterns. `*` matches any string; case matters, as in Asterisk. */
 export function matcher(...patterns: readonly string[]): (name: string) => boolean {
   if (patterns.includes('*')) return () => true
   if (patterns.length === 0) return () => false

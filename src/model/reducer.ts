@@ -19,12 +19,12 @@ export type Entries<Value> = readonly [Entry<Value>, ...Entry<Value>[]]
  * calls it for itself, and all must get the same result. The result must be plain data.
  */
 export interface Reducer<Value, Summary = Value> {
-  /** For people. `check` reports nodes whose channel has a reducer of another name. */
+  /** The display name. `check` reports nodes whose channel has a reducer of another name. */
   readonly name: string
   reduce(entries: Entries<Value>): Summary
   /** One sentence that says why the result is what it is. */
   explain?(entries: Entries<Value>): string
-  /** For lasting keys: of two values that were set in the same millisecond, the larger one counts. Default: that of the higher entity ID. */
+  /** For lasting keys: of two values that were set in the same millisecond, the larger one wins. Default: that of the higher entity ID. */
   compare?(a: Value, b: Value): number
 }
 
@@ -54,7 +54,7 @@ export const deviceStateReducer: Reducer<DeviceState> = {
 }
 
 /**
- * The newest entry counts, whichever node published it. It is the default of `defineChannel`.
+ * Last writer wins, whichever node it is. It is the default of `defineChannel`.
  *
  * @example
  * ```ts
@@ -120,7 +120,7 @@ export const maxReducer: Reducer<number> = { name: 'max', reduce: (entries) => M
 /** The smallest entry. */
 export const minReducer: Reducer<number> = { name: 'min', reduce: (entries) => Math.min(...valuesOf(entries)) }
 
-/** The value check for channels of numbers. */
+/** The validator for channels of numbers. */
 export const isFiniteNumber = (value: unknown): value is number => Number.isFinite(value)
 
 const valuesOf = <Value>(entries: Entries<Value>): Value[] => entries.map(({ value }) => value)

@@ -22,7 +22,7 @@ export const entityIdOf = (number: number): string =>
   `02:00:00:00:${(number >> 8).toString(16).padStart(2, '0')}:${(number & 255).toString(16).padStart(2, '0')}`
 
 /**
- * A cluster in one process and in virtual time: real nodes on a virtual network. Time passes only while the test lets it, so hours pass in
+ * A cluster in one process and in virtual time: real nodes on a virtual network. Time passes only when the test advances it, so hours pass in
  * milliseconds. Servers are named `server1`, `server2` and so on. The same seed gives the same run.
  *
  * @example
@@ -42,7 +42,7 @@ export const entityIdOf = (number: number): string =>
 export class VirtualCluster {
   readonly clock: VirtualClock = new VirtualClock()
   readonly random: () => number
-  /** The network: cut, partition and heal it here, and give it lines to other sites. */
+  /** The network, with its partitions, packet loss and WAN links. */
   readonly hub: VirtualLan
   readonly servers: VirtualServer[] = []
 
@@ -96,7 +96,7 @@ export class VirtualCluster {
   }
 }
 
-/** A server of a virtual cluster. Its disk and its clock remain when its node ends. */
+/** A server of a virtual cluster. Its disk and its clock remain when its node stops or crashes. */
 export class VirtualServer {
   /** What the node keeps. Clear it for a lost disk, or copy it to another server. */
   readonly disk = new Map<string, unknown>()
@@ -104,7 +104,7 @@ export class VirtualServer {
   clockOffsetMs = 0
   /** How long it works between two readings of its clock. With more than 0 it does long work in steps, as a real machine does. */
   workMs = 0
-  /** Its next node has the key of the last one, as on a machine that was set back to a snapshot with its memory. */
+  /** Its next node has the key of the last one, as on a virtual machine that was restored from a snapshot with its memory. */
   isSetBack = false
   node: Node
   /** @internal */
@@ -133,7 +133,7 @@ export class VirtualServer {
     await this.cluster.letRun(this.node.stop(options))
   }
 
-  /** Ends the node like kill -9, or like a power failure: then its connections stay open at the other ends. */
+  /** Crashes the node like kill -9, or like a power failure: then its connections stay open at the other ends. */
   kill({ power = false }: { readonly power?: boolean } = {}): void {
     this.network.kill(power)
   }

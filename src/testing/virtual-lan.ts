@@ -4,7 +4,7 @@ import { invalid } from '../model/error.ts'
 import type { VirtualClock } from './virtual-clock.ts'
 import { VirtualLine, type LineOptions, type Route } from './virtual-line.ts'
 
-/** After at most this time, each end of a cut connection notices the cut. */
+/** After at most this time, each end of a connection notices a partition. */
 const noticeMs = 4000
 const resendMs = 400
 /** TCP sends a lost packet again after this time. */
@@ -21,7 +21,7 @@ export interface Station {
 }
 
 /**
- * The network of a virtual cluster. Connections deliver messages in order or lose them. A cut stops messages at once, and each end notices it at
+ * The network of a virtual cluster. Connections deliver messages in order or lose them. A partition stops messages at once, and each end notices it at
  * another time.
  */
 export class VirtualLan {
@@ -33,7 +33,7 @@ export class VirtualLan {
   readonly #lines = new Map<string, VirtualLine>()
   #loss = 0
   #messageCount = 0
-  /** When the loss or a cut changed last. */
+  /** When the loss or a partition changed last. */
   changedAt = 0
   /** @internal Without forwarding, a published message reaches only the neighbours of its author. */
   isForwarding = true
@@ -46,7 +46,7 @@ export class VirtualLan {
   ) {}
 
   /**
-   * Makes these hosts a site behind a line. Call it before they start. Multicast does not cross a line, so one side needs the option `peers`, such
+   * Makes these hosts a site behind a WAN link. Call it before they start. Multicast does not cross the link, so one side needs the option `peers`, such
    * as `['server1']`. All other hosts stay on one network.
    */
   line(hosts: readonly string[], options: LineOptions = {}): VirtualLine {
@@ -61,7 +61,7 @@ export class VirtualLan {
     return up === down ? [] : [...(up === undefined ? [] : [[up, 'up'] as const]), ...(down === undefined ? [] : [[down, 'down'] as const])]
   }
 
-  /** Cuts the path between two hosts. With `oneWay`, packets from `b` still reach `a`, until the connection ends for lack of acks. */
+  /** Drops all packets between two hosts. With `oneWay`, packets from `b` still reach `a`, until the connection times out. */
   cut(a: string, b: string, { oneWay = false }: { readonly oneWay?: boolean } = {}): void {
     this.changedAt = this.clock.now()
     this.#cuts.add(pathOf(a, b))
@@ -72,7 +72,7 @@ export class VirtualLan {
     this.clock.after(this.random() * noticeMs, () => this.isCut(a, b) && this.host(b).run(() => other.lose(one)))
   }
 
-  /** Cuts all paths between the groups. Hosts that are not named form another group. Throws `invalid-argument` for an unknown name. */
+  /** Drops all packets between the groups. Hosts that are not named form another group. Throws `invalid-argument` for an unknown name. */
   partition(...groups: readonly (readonly string[])[]): void {
     const groupOf = (name: string): number => groups.findIndex((group) => group.includes(name))
     const names = [...this.#hosts.keys()]
@@ -81,7 +81,7 @@ export class VirtualLan {
     for (const a of names) for (const b of names) if (a < b && groupOf(a) !== groupOf(b)) this.cut(a, b)
   }
 
-  /** Ends all cuts. */
+  /** Ends all partitions. */
   heal(): void {
     this.changedAt = this.clock.now()
     this.#cuts.clear()

@@ -2,11 +2,11 @@
 import type { VirtualClock } from './virtual-clock.ts'
 
 export interface LineOptions {
-  /** Of the empty line. Default 40. */
+  /** Of the idle link. Default 40. */
   readonly roundTripMs?: number
   /** In each direction. Default: any. */
   readonly kbitPerSecond?: number
-  /** How long a packet can wait in front of the line. Default 300. */
+  /** How long a packet can wait in the queue of the link. Default 300. */
   readonly bufferMs?: number
   /** Its servers can connect with others, and others cannot connect with them. Default false. */
   readonly nat?: boolean
@@ -17,7 +17,7 @@ const packet = { payloadBytes: 1400, headerBytes: 100 }
 const repeatMs = 200
 
 /**
- * Connects the servers of a site with all others. `VirtualLan.line` makes it.
+ * The WAN link that connects the servers of a site with all others. `VirtualLan.line` makes it.
  *
  * @example
  * ```ts

@@ -21,7 +21,7 @@ import { hasLine, lineOf, readInvitation, type Invitation } from './invitation.t
 const peersMax = 8
 /** Far more than a mail with an invitation. */
 const inputMaxCharacters = 100_000
-/** A reason for standing alone is final only after some time, because a slow line takes long for a handshake. */
+/** A reason for standing alone is final only after some time, because a slow link takes long for a handshake. */
 const meetMs = { withReason: 15_000, most: 45_000 }
 
 /** Prints the line, and everything else on standard error. */

@@ -1,4 +1,4 @@
-/** The connections that do not carry messages yet. On a busy machine or a slow line, it takes many seconds until they do. */
+/** The connections that do not carry messages yet. On a busy machine or a slow link, it takes many seconds until they do. */
 import type { MultiaddrConnection } from '@libp2p/interface'
 import { hostOf } from './address.ts'
 

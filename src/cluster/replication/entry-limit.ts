@@ -6,7 +6,7 @@ import type { Member } from '../membership/member.ts'
 
 /** From this part of the limit on, a server that has its share cannot add names. */
 export const fullPart = 0.9
-/** Servers below their share still add names then, and so do both sides of a cut. Either stays below this multiple of the limit. */
+/** Servers below their share still add keys then, and so do both sides of a partition. Either stays below this multiple of the limit. */
 const overdraft = 2
 
 const totalOf = (members: readonly Member[]): number => members.reduce((sum, { entries }) => sum + entries, 0)

@@ -8,7 +8,7 @@ import { openLevel } from './level.ts'
 import { isStoreOf01, readStoreOf01, writesOf01 } from './storage-0.1.ts'
 import { version } from '../version.ts'
 
-/** What a node keeps over a restart: JSON values by name. */
+/** What a node persists across restarts: JSON values by name. */
 export interface Storage {
   read(): Promise<ReadonlyMap<string, unknown>>
   /** Resolves when the value is on disk; undefined deletes it. A value that was refused is written with the next one. */
