@@ -23,6 +23,7 @@ import {
   type SettingView,
 } from './configuration.ts'
 import { Console } from './console.ts'
+import { writePackageFiles } from './package-files.ts'
 import { hookFault } from './hook-file.ts'
 import { invite, join } from './join/join.ts'
 import { manualPage } from './manual.ts'
@@ -272,12 +273,12 @@ function createParser({ stdout, stderr }: Terminal, execute: (command: Command, 
     .configureOutput({ writeOut: (text) => stdout.write(text), writeErr: (text) => stderr.write(text.replace(/^error:/, 'lampfield:')) })
     .exitOverride()
   for (const [flag, text] of Object.entries(commonFlags)) program.option(flag, text)
-  for (const command of [...commands, completeCommand]) {
+  for (const command of [...commands, completeCommand, packageCommand]) {
     const { usage, help, options = {}, examples = [] } = command
     const [, group, own = usage] = /^(\w+) (\w.*)$/.exec(usage) ?? []
     const parent = group === undefined ? program : (program.commands.find((one) => one.name() === group) ?? program.command(group))
     const parsed = parent
-      .command(own, { hidden: command === completeCommand })
+      .command(own, { hidden: !commands.includes(command) })
       .summary(help.replace(/\.( .*)?$/, ''))
       .description(help)
     for (const [flag, text] of Object.entries(options)) parsed.option(flag, text)
@@ -290,6 +291,14 @@ function createParser({ stdout, stderr }: Terminal, execute: (command: Command, 
     program.command(verb, { hidden: true }).helpOption(false).allowUnknownOption().allowExcessArguments().action(refuse)
   }
   return program
+}
+
+/** The Debian package calls it. */
+const packageCommand: Command = {
+  usage: 'package-files',
+  help: 'Writes the files of the Debian package that depend on this machine.',
+  options: { '--first': 'also the configuration, unless there is one' },
+  run: async ({ options }) => writePackageFiles(options['first'] !== undefined),
 }
 
 /** Completion scripts call it. */

@@ -36,9 +36,9 @@ export function watchdogMs(): number | undefined {
 
 /**
  * Before version 246, `systemd-notify` can end before systemd has seen whose message it was. The message is lost then, and systemd would end a
- * healthy node. `packaging/postinst` has the same rule.
+ * healthy node.
  */
-function losesNotifications(): boolean {
+export function losesNotifications(): boolean {
   const [, version] = /^systemd (\d+)/.exec(spawnSync('systemctl', ['--version'], { encoding: 'utf8' }).stdout) ?? []
   return Number(version) < 246
 }

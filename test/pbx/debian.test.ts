@@ -94,6 +94,13 @@ test('a new Debian system installs, upgrades, removes and purges Lampfield', { t
   await system.run('apt-get purge -y lampfield')
   expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
 
+  // The user of the service must not make root write a file for it.
+  await system.run(
+    'install -d -o lampfield /etc/lampfield && su -s /bin/sh lampfield -c "ln -s /etc/nologin /etc/lampfield/lampfield.conf"',
+  )
+  await expect(install('first')).rejects.toMatchObject({ stdout: expect.stringContaining('lampfield.conf cannot be changed') })
+  expect(await system.run('ls /etc/nologin 2>&1 || apt-get purge -y lampfield')).toContain('No such file')
+
   // The package of release 0.2 asked about a changed configuration, and would have failed here.
   await install('earlier')
   await system.run(changeName)
