@@ -189,8 +189,9 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     const { host, lines } = await connect(t, { mtu: 700 })
     await start(t, host, 'office')
     const branch = await start(t, lines[0]!.host, 'branch')
-    await branch.until(hasAlarm, 'MTU')
+    await branch.until(({ node }) => node.hasJoined())
     t.expect(await branch.run(async ({ node }) => (await node.check()).agreed)).toBe(false)
+    await branch.until(hasAlarm, 'MTU')
   })
 
   test.for([[[]], [clusterKey]])('a port forward without a node behind it is named, and no key is blamed (%#)', async ([key], t) => {

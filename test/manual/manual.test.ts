@@ -23,18 +23,27 @@ const anchorsOf = (path: string): string[] =>
       .replaceAll(' ', '-'),
   )
 
+const linksOf = (path: string): { link: string; target: string; anchor: string | undefined }[] =>
+  [
+    ...proseOf(path)
+      .replaceAll(/`[^`]*`/g, '')
+      .matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]+))?\)/g),
+  ].map(([link, file, anchor]) => ({ link: `${path}: ${link}`, target: file === '' ? path : join(dirname(path), file!), anchor }))
+
 test('every link leads to a file and a heading', () => {
-  const broken = documents.flatMap((path) =>
-    [
-      ...proseOf(path)
-        .replaceAll(/`[^`]*`/g, '')
-        .matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]+))?\)/g),
-    ].flatMap(([link, file, anchor]) => {
-      const target = file === '' ? path : join(dirname(path), file!)
-      return existsSync(join(root, target)) && (anchor === undefined || anchorsOf(target).includes(anchor)) ? [] : [`${path}: ${link}`]
-    }),
-  )
-  expect(broken).toEqual([])
+  const broken = documents
+    .flatMap(linksOf)
+    .filter(({ target, anchor }) => !existsSync(join(root, target)) || (anchor !== undefined && !anchorsOf(target).includes(anchor)))
+  expect(broken.map(({ link }) => link)).toEqual([])
+})
+
+test('the npm package has every file that its pages link to', () => {
+  const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], { cwd: root, encoding: 'utf8' })
+  const [{ files }] = Object.values(JSON.parse(listing)) as [{ files: { path: string }[] }]
+  const packed = files.map(({ path }) => path)
+  const links = documents.filter((path) => packed.includes(path)).flatMap(linksOf)
+  expect(packed).toContain('README.md')
+  expect(links.filter(({ target }) => !packed.includes(target)).map(({ link }) => link)).toEqual([])
 })
 
 test('README is short, and leads to every page', () => {
