@@ -242,7 +242,8 @@ class History {
       if (entity !== node.entity || value === undefined || site.node !== node) return
       const text = textOf(value)
       if (key.startsWith('PJSIP/')) {
-        if (!this.#phoneStates.get(site)!.has(`${key} ${text}`))
+        // While it stands by, the entries of its entity can be those of the run that has just lost power.
+        if (node.own('device_state', key) !== undefined && !this.#phoneStates.get(site)!.has(`${key} ${text}`))
           this.#violate(site, `publishes ${key} ${text} of a call that ended before it started`)
         return
       }
