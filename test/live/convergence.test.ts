@@ -88,5 +88,7 @@ test('a branch joins, although another one behind NAT has a standby pair', async
   await until(() => office.members().length === 3)
   const branch = await cluster.start('branch', [office])
   expect(await branch.settled()).toMatchObject({ agreed: true })
-  expect(branch.members().map(({ name, standby }) => (standby ? `(${name})` : name))).toEqual(['branch', 'office', 'pair1', '(pair2)'])
+  await expect
+    .poll(() => branch.members().map(({ name, standby }) => (standby ? `(${name})` : name)))
+    .toEqual(['branch', 'office', 'pair1', '(pair2)'])
 })

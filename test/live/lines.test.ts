@@ -170,12 +170,16 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
   test('an alarm names the server and the MTU when a tunnel drops packets above 1,400 bytes', async (t) => {
     const { host, lines } = await connect(t, { mtu: 1400 })
     const office = await start(t, host, 'office')
+    // With extension numbers alone, the compressed states would be about one packet.
     await office.run(({ node }) => {
-      for (let number = 0; number < 500; number += 1) void node.set('device_state', `PJSIP/${number}`, 'NOT_INUSE')
+      for (let number = 0; number < 500; number += 1) void node.set('device_state', `PJSIP/${crypto.randomUUID()}`, 'NOT_INUSE')
     })
     const branch = await start(t, lines[0]!.host, 'branch')
     t.expect(await branch.run(async ({ node }) => (await node.check()).agreed)).toBe(false)
-    await branch.until(({ warnings }) => warnings.length > 0)
+    const state = ({ node, warnings }: Inside) => ({ warnings: warnings.length, members: node.members(), stats: node.stats() })
+    await t.expect
+      .poll(async () => JSON.stringify(await branch.run(state)), { interval: 1000, timeout: 120_000 })
+      .toMatch(/^{"warnings":[^0]/)
     // The alarm lasts, although the connection is replaced again and again.
     await pass(65_000)
     t.expect(await branch.run(({ events }) => events.flatMap(({ type, detail }) => (type === 'alarm' ? detail.phase : [])))).toEqual([

@@ -9,12 +9,13 @@ import { ip, Lan, type Lifetime } from '../lan.ts'
 import { read, root } from '../manual/pages.ts'
 import { startPbxServers, type Kind, type PbxServer } from './server.ts'
 
-/** Answers from a file with the addresses of each name. As in Kubernetes, clients find a name through their search domain. */
+/** Answers from a file with the addresses of each name. Kubernetes knows a name only with the search domain, and Docker also without. */
 const nameServer = `const packet = require('dns-packet')
 const socket = dgram.createSocket('udp4').on('message', (data, { address, port }) => {
   const { id, questions } = packet.decode(data)
   const [{ name, type }] = questions
-  const found = name.endsWith('.svc.test') ? (JSON.parse(fs.readFileSync(process.argv[1]))[name.slice(0, -9)] ?? []) : []
+  const key = name.endsWith('.svc.test') ? name.slice(0, -9) : process.argv[2] === 'Docker' && name
+  const found = JSON.parse(fs.readFileSync(process.argv[1]))[key] ?? []
   const answers = type === 'A' ? found.map((data) => ({ name, type, ttl: 0, data })) : []
   const flags = packet.AUTHORITATIVE_ANSWER | packet.RECURSION_AVAILABLE | (found.length > 0 ? 0 : 3)
   socket.send(packet.encode({ id, type: 'response', flags, questions, answers }), port, address)
@@ -47,11 +48,15 @@ export class ContainerNetwork {
   constructor(
     readonly life: Lifetime,
     room: number,
+    engine: 'Docker' | 'Kubernetes' = 'Kubernetes',
   ) {
     const [host, ...others] = new Lan(life, 1 + room).hosts
     this.#free = others
     this.#publish()
-    const server = spawn('ip', ['netns', 'exec', host!, process.execPath, '-e', nameServer, this.#file], { cwd: root, stdio: 'inherit' })
+    const server = spawn('ip', ['netns', 'exec', host!, process.execPath, '-e', nameServer, this.#file, engine], {
+      cwd: root,
+      stdio: 'inherit',
+    })
     life.onTestFinished(() => {
       server.kill('SIGKILL')
       rmSync(join(this.#file, '..'), { recursive: true })

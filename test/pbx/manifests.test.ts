@@ -136,7 +136,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
   })
 
   test('Asterisk in another container is known by name to a node on two networks, also after either one is replaced', async (t) => {
-    const network = new ContainerNetwork(t, 2)
+    const network = new ContainerNetwork(t, 2, 'Docker')
     const conf = blocksOf('src/manual/containers.md').find(({ text }) => text.includes('sip_listen'))!.text
     const startNode = async () => {
       const container = await network.create('lampfield', pbx(''), false)
