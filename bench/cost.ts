@@ -12,7 +12,7 @@ const idleMinMs = 10_000
 const changes = { warming: 300, sample: 100, samples: 5 }
 
 /** All processes have the same number of nodes, so a size can be rounded. */
-function sizesOf({ nodes = [16, 40, 64] }: Question): { row: string; processes: number; each: number }[] {
+function sizesOf({ nodes = [16, 64] }: Question): { row: string; processes: number; each: number }[] {
   return nodes.map((count) => {
     const processes = Math.ceil(count / nodesPerProcess)
     const each = Math.round(count / processes)

@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
+import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 const source = join(import.meta.dirname, '..', 'src')
 /** Tests in virtual time. */
@@ -14,6 +15,14 @@ const live = ['test/live/**/*.test.ts']
 /** Tests that unpack Debian systems once, and start servers from it. */
 const pbx = ['test/pbx/**/*.test.ts']
 
+/** The largest clusters begin first. Otherwise they would run last and alone, with one core idle. */
+class LargestFirst extends BaseSequencer {
+  override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const rankOf = ({ moduleId }: TestSpecification): number => Number(!moduleId.includes('/test/long/'))
+    return (await super.sort(files)).sort((a, b) => rankOf(a) - rankOf(b))
+  }
+}
+
 const config: ViteUserConfig = defineConfig({
   // Examples name the package as its users do, and are tested with the sources.
   resolve: { alias: { 'lampfield/testing': join(source, 'testing.ts'), lampfield: join(source, 'index.ts') } },
@@ -23,6 +32,7 @@ const config: ViteUserConfig = defineConfig({
     hookTimeout: 300_000,
     expect: { poll: { timeout: 60_000 } },
     maxWorkers: 2,
+    sequence: { sequencer: LargestFirst },
     projects: [
       { extends: true, test: { name: 'virtual', include: virtual, exclude: long } },
       // In CI they get only the processor time that real servers leave.
