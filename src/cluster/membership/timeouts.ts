@@ -18,10 +18,9 @@ export interface Timeouts {
   /** A member is suspect after so much silence, or so long after a ping without an ack. */
   readonly quietMs: number
   readonly ackMs: number
-  /** From the suspicion to death, which also needs `leastMs` of silence. */
+  /** From the suspicion to death, which also needs `leastMs` of silence. A silent connection is replaced after `closeMs`. */
   readonly refuteMs: number
   readonly leastMs: number
-  /** A silent connection is replaced after this time. */
   readonly closeMs: number
   /** What `members` shows: a silent member is dead after this time at the latest. */
   readonly silenceMs: number
