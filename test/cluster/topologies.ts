@@ -286,6 +286,18 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   endStalls?.()
   if (bystander !== undefined) await start(bystander)
   await converge(healMs)
+
+  // A server that has joined has all lamps, also those of servers that it cannot reach and that have just been busy.
+  if (bystander === undefined || today().length < running().length) return
+  bystander.state = 'down'
+  await bystander.server.stop({ returnMs: 0 })
+  await cluster.pass(5000)
+  for (let round = 0; round < 2; round += 1, await cluster.pass(20)) working().forEach(change)
+  await start(bystander)
+  const { node } = bystander.server
+  await cluster.until(() => node.hasJoined(), healMs, 10)
+  const lacking = working().find((host) => node.get('device_state', keyOf(host)) === undefined)
+  if (lacking !== undefined && node.members().length > 1) fail(14, `${bystander.name} has joined without the lamp of ${lacking.name}`)
 }
 
 /** A connected graph of 2 to 40 servers, which have not started. */

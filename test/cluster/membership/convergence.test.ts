@@ -197,6 +197,26 @@ test('a server that restarts during the planned restart of another one has the s
   expect([shows(b, a), shows(c, a)]).toEqual([false, false])
 })
 
+test.for([
+  { changes: 2, isForwarding: true },
+  { changes: 500, isForwarding: false },
+])(
+  'a server joins with the states of one that it cannot reach and that makes $changes quick changes',
+  async ({ changes, isForwarding }) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.isForwarding = isForwarding
+    for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
+    await cluster.add(1)
+    const [busy] = (await cluster.add(1, { peers: ['server1'] })) as Servers
+    await cluster.pass(5000)
+    for (let count = 0; count < changes; count += 1)
+      cluster.clock.after(20 * count, () => void busy.node.set('device_state', busy.name, count % 2 === 0 ? 'RINGING' : 'INUSE'))
+    const [joiner] = (await cluster.add(1, { peers: ['server1'] })) as Servers
+    expect(await cluster.until(() => joiner.node.hasJoined(), 10_000, 5)).toBeDefined()
+    expect(shows(joiner, busy)).toBe(true)
+  },
+)
+
 test('invariant 10: a planned restart is no crash, although the server is pinged after its goodbye and its port then refuses', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const [stays, restarts] = (await cluster.add(2)) as Servers
