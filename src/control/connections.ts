@@ -1,8 +1,8 @@
 /** Who is connected with whom. A node knows only its own connections, so each daemon publishes them as a fact, for the map on the page. */
 import type { MemberView } from '../cluster/views.ts'
 
-/** The page draws no larger cluster, and there each new connection would be a message to all. */
-const othersMax = 8
+/** A map of more servers would be unreadable. They publish no connections, since each new one would be a message to all. */
+export const mapServersMax = 9
 
 /** The end of a peer ID tells it from the others of a small cluster. */
 const tagOf = ({ peer }: MemberView): string => peer.slice(-8)
@@ -10,7 +10,7 @@ const tagOf = ({ peer }: MemberView): string => peer.slice(-8)
 /** The fact that a node publishes, from the members that it lists. */
 export function connectionsFact(members: readonly MemberView[]): { readonly connections?: string } {
   const others = members.filter(({ status }) => status === 'alive' || status === 'suspect')
-  if (others.length > othersMax) return {}
+  if (others.length >= mapServersMax) return {}
   return { connections: others.flatMap((other) => (other.connected ? tagOf(other) : [])).join() }
 }
 

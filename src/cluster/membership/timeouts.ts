@@ -4,8 +4,8 @@ import { handshakeTrips } from '../network/limits.ts'
 /** Each node pings the next two near members on a ring so often, and they ping it when its ping is late. Multiples of `heartbeatMs`. */
 export const ring = { neighbours: 2, ping: 0.4, late: 0.5 } as const
 
-/** The longest outage of a WAN link that changes no state. */
-const outageMs = 10_000
+/** The longest outage of a WAN link that changes no state, and when TCP has resumed a connection at the latest after a shorter one with delay. */
+const [outageMs, resumedMs] = [10_000, 12_750]
 
 /** The timeout of a WAN link: an outage, 3 s to notice its end, and a new connection with a sync. From 15 to 60 s. */
 export const lineMs = (roundTripMs: number): number =>
@@ -52,7 +52,7 @@ export function timeouts(heartbeatMs: number, { nextMs, isConnected }: { nextMs:
     ackMs: halfMs,
     refuteMs: halfMs,
     leastMs: silenceMs,
-    closeMs: Math.max(outageMs + 2750, halfMs),
+    closeMs: Math.max(resumedMs, halfMs),
     silenceMs,
     returnMs: 2 * silenceMs,
   }

@@ -1,10 +1,8 @@
 /** The map of the cluster: the live servers on an ellipse with their connections, and the dead ones behind a line. */
 import type { JSX } from 'preact'
+import { mapServersMax } from '../connections.ts'
 import type { Member } from '../schemas.ts'
 import { isHere } from './live.ts'
-
-/** A map of more servers would be unreadable. */
-const serversMax = 9
 
 interface Place {
   readonly member: Member
@@ -16,7 +14,7 @@ interface Place {
 
 export function ServerMap({ members }: { readonly members: readonly Member[] }): JSX.Element | null {
   const [live, dead] = [members.filter(isHere), members.filter(({ status }) => status === 'dead')]
-  if (live.length + dead.length < 2 || live.length > serversMax || dead.length >= serversMax) return null
+  if (live.length + dead.length < 2 || live.length > mapServersMax || dead.length >= mapServersMax) return null
   const height = Math.max(live.length > 2 ? 70 + 16 * live.length : 56, 46 * dead.length + 10)
   const centre = dead.length > 0 ? 120 : 170
   const places = live.map((member, index): Place => {

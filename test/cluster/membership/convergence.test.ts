@@ -217,6 +217,14 @@ test.for([
   },
 )
 
+test('invariant 14: a server joins, although its only neighbour loses power between the handshake and its first message', async () => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [first, joiner] = [...(await cluster.add(1)), ...(await cluster.add(1))] as Servers
+  const onConnect = vi.spyOn(first.network.handlers!, 'onConnect').mockImplementation(() => first.kill({ power: true }))
+  expect(await cluster.until(() => joiner.node.hasJoined(), 10_000, 100)).toBeDefined()
+  expect(onConnect).toHaveBeenCalledOnce()
+})
+
 test('invariant 10: a planned restart is no crash, although the server is pinged after its goodbye and its port then refuses', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const [stays, restarts] = (await cluster.add(2)) as Servers
