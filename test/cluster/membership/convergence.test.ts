@@ -283,6 +283,18 @@ test('invariant 15: a check does not agree while a server waits for the states o
   expect(report).toMatchObject({ agreed: false, alarms: [expect.stringContaining('has not joined')] })
 })
 
+test('a check looks again at a relayed server that is suspect for a moment', async () => {
+  const cluster = await startGraph(3, (a, b) => b === a + 1)
+  const [a, , c] = cluster.servers as Servers
+  await cluster.pass(5000)
+  cluster.hub.pause(c.name)
+  await cluster.until(() => a.node.members()[2]!.status === 'suspect', 3000, 10)
+  const report = a.node.check()
+  await cluster.pass(10)
+  cluster.hub.resume(c.name)
+  expect(await cluster.letRun(report)).toMatchObject({ agreed: true })
+})
+
 test('invariant 15: a check names a neighbour that has the states of a server that this one does not hear', async () => {
   const cluster = await startGraph(3, (a, b) => b === a + 1)
   const [a, b] = cluster.servers as Servers
