@@ -40,7 +40,10 @@ const seeds = (count: number): number[] => Array.from({ length: count }, (_, ind
 /** The standby of a pair takes over, and hears only later that its partner stands by. */
 const takeOver = 47
 
-test.each([...seeds(30), takeOver])('invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i', async (seed) => {
+/** A server crashes while one of its links looks slow, and its old run must not lengthen the timeouts of others. */
+const slowAtCrash = 179
+
+test.each([...seeds(30), takeOver, slowAtCrash])('invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i', async (seed) => {
   await simulateTopology(seed).catch((cause: Error) => {
     throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`, { cause })
   })
