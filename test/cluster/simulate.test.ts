@@ -43,11 +43,17 @@ const takeOver = 47
 /** A server crashes while one of its links looks slow, and its old run must not lengthen the timeouts of others. */
 const slowAtCrash = 179
 
-test.each([...seeds(30), takeOver, slowAtCrash])('invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i', async (seed) => {
-  await simulateTopology(seed).catch((cause: Error) => {
-    throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`, { cause })
-  })
-})
+/** The same for a link that looked slow and stays closed, while others relay its member. */
+const slowAndClosed = 797
+
+test.each([...seeds(30), takeOver, slowAtCrash, slowAndClosed])(
+  'invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i',
+  async (seed) => {
+    await simulateTopology(seed).catch((cause: Error) => {
+      throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`, { cause })
+    })
+  },
+)
 
 /** A server restarts that has set a value with both a signal and a time to live. */
 const boundAndBrief = 119
