@@ -288,7 +288,7 @@ test('a check looks again at a relayed server that is suspect for a moment', asy
   const [a, , c] = cluster.servers as Servers
   await cluster.pass(5000)
   cluster.hub.pause(c.name)
-  await cluster.until(() => a.node.members()[2]!.status === 'suspect', 3000, 10)
+  expect(await cluster.until(() => a.node.members()[2]!.status === 'suspect', 3000, 10)).toBeDefined()
   const report = a.node.check()
   await cluster.pass(10)
   cluster.hub.resume(c.name)
