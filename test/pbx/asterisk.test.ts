@@ -28,14 +28,6 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
   const show = (device: string, state: string, servers?: PbxServer[]): Promise<void> => until(() => shows(device, state, servers))
   const agree = (): Promise<void> => until(async () => (await a.run('lampfield check --others 2 || true')).includes('all agree'))
 
-  /** What phones of a server have shown for a device since the call of this function. */
-  const watch = (server: PbxServer, device: string): (() => string[]) => {
-    const { events } = server.manager
-    const from = events.length
-    return () =>
-      events.slice(from).flatMap((event) => (event['Event'] === 'DeviceStateChange' && event['Device'] === device ? [event['State']!] : []))
-  }
-
   /** The agents that a call to a queue of a server rings. */
   const ringing = async ({ manager }: PbxServer, queue: string): Promise<string[]> => {
     const from = manager.events.length
@@ -100,7 +92,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
   test('an Asterisk that ignores everything for some seconds keeps its lamps, and one that ends loses them', async () => {
     await a.console('devstate change Custom:busy INUSE')
     await show('Custom:busy', 'INUSE')
-    const changes = watch(b, 'Custom:busy')
+    const changes = await b.manager.watch('Custom:busy', 'INUSE')
     await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
     await pass(6000)
     await a.run('kill -CONT $(cat /run/asterisk/asterisk.pid)')
@@ -127,7 +119,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     // The first restart shows how long it takes.
     await restart()
     await show('Custom:restart', 'INUSE')
-    const changes = [a, b, c].map((server) => watch(server, 'Custom:restart'))
+    const changes = await Promise.all([a, b, c].map(({ manager }) => manager.watch('Custom:restart', 'INUSE')))
     await restart()
     // After 5 s a node withdraws from its Asterisk what it has not heard again.
     await pass(6000)

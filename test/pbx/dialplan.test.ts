@@ -110,6 +110,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with the dialplan o
     await during(1000, () => !agent.isRinging)
     await b.console('queue unpause member PJSIP/102 queue support')
     await until(() => agent.isRinging)
+    // States arrive in order, but can be late. Each one is awaited, so that the next wait does not take it for its own.
+    await shows(/Ringing/)
     await hangUp()
     await shows(/Not in use/)
 

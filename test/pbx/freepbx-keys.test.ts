@@ -65,6 +65,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
 
   test('a planned restart of the node leaves the lamp of a further device as it is', async () => {
     const lamp = await phone(200).watch('101')
+    await expect.poll(lamp).toBe('terminated')
     await a.manager.action('Originate', { Channel: 'PJSIP/5001', Application: 'Wait', Async: 'true', Timeout: '120000' })
     await expect.poll(lamp).toBe('early')
     await a.run('systemctl restart')

@@ -1,4 +1,5 @@
 import type { ChildProcess } from 'node:child_process'
+import { until } from '../wait.ts'
 
 /** A message of Asterisk's manager interface, by header. */
 export type ManagerMessage = Readonly<Record<string, string>>
@@ -43,6 +44,18 @@ export class Manager {
 
   async get(variable: string): Promise<string> {
     return (await this.action('Getvar', { Variable: variable }))['Value'] ?? ''
+  }
+
+  /**
+   * Resolves with a function that returns the states that phones have shown for a device since then. An event can come after
+   * `DEVICE_STATE()` has its value, so the watch begins after the event of the state that is `shown` now.
+   */
+  async watch(device: string, shown?: string): Promise<() => string[]> {
+    const states = (): string[] =>
+      this.events.flatMap((event) => (event['Event'] === 'DeviceStateChange' && event['Device'] === device ? [event['State']!] : []))
+    if (shown !== undefined) await until(() => states().at(-1) === shown)
+    const from = states().length
+    return () => states().slice(from)
   }
 
   #read(part: string): void {

@@ -30,13 +30,6 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
   const show = (device: string, state: string): Promise<void> =>
     until(async () => (await a.device(device)) === state && (await b.device(device)) === state)
 
-  /** What the phones of a server have shown for a device since the call of this function. */
-  const watch = ({ manager: { events } }: PbxServer, device: string): (() => string[]) => {
-    const from = events.length
-    return () =>
-      events.slice(from).flatMap((event) => (event['Event'] === 'DeviceStateChange' && event['Device'] === device ? [event['State']!] : []))
-  }
-
   /** The first server has got all that the second one reported so far. */
   const arrived = async (): Promise<void> => {
     for (const state of ['INUSE', 'NOT_INUSE']) {
@@ -52,7 +45,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
       await server.run('lampfield asterisk setup --yes')
       expect(await server.run('cat /etc/lampfield/lampfield.conf')).toContain('mailbox_storage = separate')
     }
-    const changes = watch(a, 'Custom:last')
+    const changes = await a.manager.watch('Custom:last')
     await arrived()
     // Without res_manager_devicestate.so these tests would see no change at all.
     await until(() => changes().includes('NOT_INUSE'))
@@ -63,7 +56,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     await show('Custom:night', 'INUSE')
     await a.console('devstate change Custom:night NOT_INUSE')
     await show('Custom:night', 'NOT_INUSE')
-    const changes = watch(a, 'Custom:night')
+    const changes = await a.manager.watch('Custom:night', 'NOT_INUSE')
     // Asterisk saves its database once a second.
     await pass(2000)
     for (let boot = 0; boot < boots; boot++) {
@@ -99,7 +92,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     for (let call = 0; call < 100; call++) {
       for (const state of ['RINGING', 'INUSE', 'NOT_INUSE']) await b.console(`devstate change Custom:phone ${state}`)
     }
-    const changes = watch(a, 'Custom:phone')
+    const changes = await a.manager.watch('Custom:phone')
     await b.run('systemctl start lampfield')
     await arrived()
     expect(changes()).toEqual(['NOT_INUSE'])
@@ -112,7 +105,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     const leave = `mkdir -p ${inbox}; cd ${inbox}; touch msg0000.txt msg0001.txt msg0002.txt; chown -R asterisk: /var/spool/asterisk`
     await a.run(is16 ? notifyMailbox(3, 0) : leave)
     await show('MWI:100@default', 'INUSE')
-    const [elsewhere, here] = [watch(a, 'MWI:100@default'), watch(b, 'MWI:100@default')]
+    const elsewhere = await a.manager.watch('MWI:100@default', 'INUSE')
+    const here = await b.manager.watch('MWI:100@default', 'INUSE')
     for (let poll = 1; poll <= 3; poll++) {
       if (is16) await b.run(notifyMailbox(0, 0))
       await until(() => here().filter((state) => state === 'NOT_INUSE').length >= poll)
