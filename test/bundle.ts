@@ -1,5 +1,5 @@
 import { execFile, execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { build, type Plugin } from 'esbuild'
@@ -9,6 +9,7 @@ const cache = join(root, 'node_modules', '.cache')
 
 /** Suites run side by side and build the same programs, so a file appears whole or not at all. */
 async function buildForNode(source: string, outfile: string, plugins: Plugin[] = []): Promise<string> {
+  const startedAt = new Date()
   const { outputFiles } = await build({
     entryPoints: [source],
     outfile,
@@ -23,20 +24,41 @@ async function buildForNode(source: string, outfile: string, plugins: Plugin[] =
   const part = `${outfile}.${process.pid}`
   mkdirSync(dirname(outfile), { recursive: true })
   writeFileSync(part, outputFiles[0]!.contents, { mode: 0o755 })
+  utimesSync(part, startedAt, startedAt)
   renameSync(part, outfile)
   return outfile
 }
 
-/** Builds a program of this repository as one file with its libraries, which starts in a third of the time. Returns the path of the file. */
-export function bundle(source: string, plugins: Plugin[] = []): Promise<string> {
-  // From here it finds the package and classic-level.
-  return buildForNode(join(root, source), join(cache, `lampfield-${source.replaceAll('/', '-')}.mjs`), plugins)
+/** Whether the build of a file began after the last change of these folders and of the packages. A folder changes when a file leaves it. */
+function isCurrent(file: string, ...folders: readonly string[]): boolean {
+  const inside = (folder: string): string[] =>
+    readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) => join(folder, name))
+  const sources = ['package.json', 'node_modules/.package-lock.json', ...folders, ...folders.flatMap(inside)]
+  const changedAt = Math.max(...sources.map((path) => statSync(join(root, path)).ctimeMs))
+  return existsSync(file) && statSync(file).mtimeMs > changedAt
 }
+
+/** Builds a program of this repository as one file with its libraries, which starts in a third of the time. Returns the path of the file. */
+export async function bundle(source: string): Promise<string> {
+  // From here it finds the package and classic-level.
+  const outfile = join(cache, `lampfield-${source.replaceAll('/', '-')}.mjs`)
+  return isCurrent(outfile, 'src', 'test') ? outfile : buildForNode(join(root, source), outfile)
+}
+
+/** Builds a program with sources that these plugins change. The next call replaces the file. */
+export const bundleVariant = (source: string, plugins: Plugin[]): Promise<string> =>
+  buildForNode(join(root, source), join(cache, 'lampfield-variant.mjs'), plugins)
 
 /** Builds the Debian package. Returns the name of the file, which is in the directory of this repository. */
 export async function buildDebianPackage(): Promise<string> {
+  const architecture = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim()
+  const built = readdirSync(root).find((name) => name.endsWith(`_${architecture}.deb`) && isCurrent(join(root, name), 'src'))
+  if (built !== undefined) return built
+  const startedAt = new Date()
   const { stdout } = await promisify(execFile)('npm', ['run', 'deb'], { cwd: root })
-  return /in '(.+\.deb)'/.exec(stdout)![1]!
+  const name = /in '(.+\.deb)'/.exec(stdout)![1]!
+  utimesSync(join(root, name), startedAt, startedAt)
+  return name
 }
 
 /**

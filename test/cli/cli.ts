@@ -31,12 +31,9 @@ export interface StartedNode {
   readonly stop: (signal?: NodeJS.Signals) => Promise<number | null>
 }
 
-let program: Promise<string> | undefined
-
 /** Runs `lampfield start` on loopback in a process of its own, and resolves when the node answers. `output` is a file in place of `log`. */
 export async function startNode(dataDirectory: string, flags: readonly string[] = [], output?: string): Promise<StartedNode> {
-  program ??= bundle('src/cli/main.ts')
-  const args = [await program, 'start', '--data-dir', dataDirectory, '--no-mdns', '--listen', '127.0.0.1:0', ...flags]
+  const args = [await bundle('src/cli/main.ts'), 'start', '--data-dir', dataDirectory, '--no-mdns', '--listen', '127.0.0.1:0', ...flags]
   const child = spawn(process.execPath, args, {
     env: { PATH: process.env['PATH'] },
     stdio: ['ignore', output === undefined ? 'pipe' : openSync(output, 'w'), 'pipe'],

@@ -16,8 +16,7 @@ import { DebianSystem, makeDebian } from './debian.ts'
 const test = anyTest.runIf(has('root', 'ip', 'mmdebstrap'))
 const execute = promisify(execFile)
 
-let built: Promise<string> | undefined
-const debianPackage = async (): Promise<string> => join(root, await (built ??= buildDebianPackage()))
+const debianPackage = async (): Promise<string> => join(root, await buildDebianPackage())
 
 /**
  * Builds the package, `next.deb` with a higher version and another sample of the configuration, and `earlier.deb` with the scripts and the
