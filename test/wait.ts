@@ -1,11 +1,11 @@
 export const pass = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms))
 
-/** Waits until the condition holds. */
+/** Waits until the condition holds. One that starts a program gets at most a third of the time, and leaves the rest to what it waits for. */
 export async function until(condition: () => boolean | Promise<boolean>, limitMs = 60_000): Promise<void> {
   const endMs = performance.now() + limitMs
-  while (!(await condition())) {
+  for (let startMs = performance.now(); !(await condition()); startMs = performance.now()) {
     if (performance.now() > endMs) throw new Error(`this did not come true within ${limitMs / 1000} s: ${String(condition)}`)
-    await pass(10)
+    await pass(Math.min(500, 10 + 2 * (performance.now() - startMs)))
   }
 }
 
