@@ -77,7 +77,7 @@ test('a firewall that refuses connections between two of three servers ends neit
   await Promise.all(
     servers.map((each) => each.until(({ node }) => node.members().length === 3 && node.members().every(({ connected }) => connected))),
   )
-  // In the first second for each server, a new one leaves it to the others to connect, and passes nothing on.
+  // The firewall comes to a cluster that is at rest.
   await setTimeout(4000)
   // New connections are refused, and so is each packet of the present one.
   const chain = (hook: string): string =>

@@ -16,7 +16,6 @@ test.for([
     const servers = await cluster.add(12)
     await cluster.settle()
     for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
-    // Servers that have just started do not forward.
     await cluster.pass(15_000)
     cluster.hub.loss = loss
     const events: unknown[] = []
