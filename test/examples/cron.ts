@@ -1,4 +1,5 @@
 /** A job that one of three servers runs each second. When this server dies, another one goes on. */
+import { setTimeout } from 'node:timers/promises'
 import { createNode, defineChannel, isFiniteNumber } from 'lampfield'
 
 const periodMs = 1000
@@ -7,10 +8,12 @@ const runs = defineChannel({ name: 'runs', value: isFiniteNumber, lasting: true 
 const node = createNode({ cluster: 'reports', channels: [runs] })
 await node.start()
 
-setInterval(() => {
+for (; ; await setTimeout(100)) {
   const now = Date.now()
   const isLeader = node.leader(runs, { servers: 3 })?.status === 'self'
-  if (!isLeader || now < (node.get(runs, 'report') ?? 0) + periodMs) return
-  void node.set(runs, 'report', now)
+  if (!isLeader || now < (node.get(runs, 'report') ?? 0) + periodMs) continue
+  await node.set(runs, 'report', now)
+  // A crash loses a value that has not left the server, and the next leader would repeat the job.
+  await node.settled()
   console.log(`report at ${now}`)
-}, 100)
+}
