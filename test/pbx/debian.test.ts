@@ -11,7 +11,7 @@ import { has } from '../machine.ts'
 import { example, root } from '../manual/pages.ts'
 import { until } from '../wait.ts'
 import { Lan, route } from '../lan.ts'
-import { DebianSystem, makeDebian } from './debian.ts'
+import { DebianSystem, debianWithAsterisk, newDebian } from './debian.ts'
 
 const test = anyTest.runIf(has('root', 'ip', 'mmdebstrap'))
 const execute = promisify(execFile)
@@ -47,7 +47,8 @@ test('a new Debian system installs, upgrades, removes and purges Lampfield', { t
   const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
   t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
   const debian = join(directory, 'root')
-  await Promise.all([makeDebian(debian, 'bookworm'), buildPackages(directory)])
+  const [fresh] = await Promise.all([newDebian('bookworm'), buildPackages(directory)])
+  await execute('cp', ['--archive', fresh, debian])
   for (const name of ['first.deb', 'next.deb', 'earlier.deb']) await rename(join(directory, name), join(debian, 'srv', name))
   // A server of release 0.1 ran here.
   await cp(join(import.meta.dirname, '../promises/data-0.1'), join(debian, 'var/lib/lampfield'), { recursive: true })
@@ -141,7 +142,7 @@ test('three servers on two networks share lamps after four commands, and a stran
   const systems: DebianSystem[] = []
   for (const [index, host] of lans.flatMap(({ hosts }) => hosts).entries()) {
     const debian = join(directory, `pbx${index + 1}`)
-    await makeDebian(debian, 'bullseye', 'asterisk')
+    await execute('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
     await copyFile(file, join(debian, 'srv/lampfield_1.deb'))
     await writeFile(join(debian, 'etc/hostname'), `pbx${index + 1}`)
     // A PBX with phones on pjsip.

@@ -1,8 +1,9 @@
 /** New Debian systems without Node.js, which systemd runs in namespaces. */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync } from 'node:fs'
-import { readFile, rename, rm } from 'node:fs/promises'
+import { accessSync, constants, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { TestContext } from 'vitest'
@@ -81,14 +82,34 @@ export class DebianSystem {
   }
 }
 
-/** A new Debian with systemd and these packages in a directory. It is unpacked once, until `node_modules` is removed, and then copied. */
-export async function makeDebian(directory: string, suite: string, ...packages: string[]): Promise<void> {
-  const unpacked = join(import.meta.dirname, '../../node_modules/.cache', ['debian', suite, ...packages].join('-'))
-  if (!existsSync(unpacked)) {
-    const small = ['--variant=apt', '--dpkgopt=force-unsafe-io', '--dpkgopt=path-exclude=/usr/share/locale/*']
-    await rm(`${unpacked}.new`, { recursive: true, force: true })
-    await execute('mmdebstrap', [...small, `--include=${['adduser', 'systemd', ...packages].join()}`, suite, `${unpacked}.new`])
-    await rename(`${unpacked}.new`, unpacked)
+/** Unpacked systems are kept here between runs, because this takes minutes. */
+const cache = process.env['LAMPFIELD_TEST_CACHE'] ?? join(isWritable('/var/cache') ? '/var/cache' : tmpdir(), 'lampfield-test')
+
+function isWritable(directory: string): boolean {
+  try {
+    accessSync(directory, constants.W_OK)
+    return true
+  } catch {
+    return false
   }
-  await execute('cp', ['--archive', unpacked, directory])
 }
+
+/** The directory of a new Debian with systemd and these packages. It is never changed, so all tests share it. */
+export async function newDebian(suite: string, packages: readonly string[] = []): Promise<string> {
+  const all = ['adduser', 'systemd', ...packages]
+  const root = join(cache, [suite, ...all].join('+'))
+  if (existsSync(root)) return root
+  mkdirSync(cache, { recursive: true })
+  const part = mkdtempSync(join(cache, 'part-'))
+  process.stderr.write(`unpacking Debian ${suite} into ${root}, once\n`)
+  const small = ['locale', 'man'].map((name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`)
+  try {
+    await execute('mmdebstrap', ['--variant=minbase', `--include=${all.join()}`, '--dpkgopt=force-unsafe-io', ...small, suite, part])
+    renameSync(part, root)
+  } finally {
+    rmSync(part, { recursive: true, force: true })
+  }
+  return root
+}
+
+export const debianWithAsterisk = (suite: string): Promise<string> => newDebian(suite, ['asterisk', 'iproute2'])

@@ -1,14 +1,13 @@
 /** Servers with a real Asterisk from Debian and the program of this repository, each on a host of its own. */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { accessSync, constants, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { bundle } from '../bundle.ts'
 import { Lan, type Lifetime } from '../lan.ts'
 import { until } from '../wait.ts'
+import { debianWithAsterisk } from './debian.ts'
 import { Manager } from './manager.ts'
 
 const execute = promisify(execFile)
@@ -18,42 +17,8 @@ const repository = join(import.meta.dirname, '../..')
 export interface Kind {
   /** A release of Debian that has Asterisk. */
   readonly suite: string
-  /** Packages beside Asterisk and its modules. */
-  readonly packages?: readonly string[]
   /** Files of /etc/asterisk, by name. All others are Debian's. */
   readonly files: Readonly<Record<string, string>>
-}
-
-/** Unpacked systems are kept here between runs, because this takes minutes. */
-const cache = process.env['LAMPFIELD_TEST_CACHE'] ?? join(isWritable('/var/cache') ? '/var/cache' : tmpdir(), 'lampfield-test')
-
-function isWritable(directory: string): boolean {
-  try {
-    accessSync(directory, constants.W_OK)
-    return true
-  } catch {
-    return false
-  }
-}
-
-/** The directory of a system with Asterisk. It is never changed, so all servers share it. */
-async function unpacked({ suite, packages = [] }: Kind): Promise<string> {
-  const given = process.env['ASTERISK_ROOT']
-  if (given !== undefined) return given
-  const all = ['asterisk', 'iproute2', ...packages]
-  const root = join(cache, [suite, ...all].join('+'))
-  if (existsSync(root)) return root
-  mkdirSync(cache, { recursive: true })
-  const part = mkdtempSync(join(cache, 'part-'))
-  process.stderr.write(`unpacking Debian ${suite} with Asterisk into ${root}, once\n`)
-  const small = ['locale', 'doc', 'man'].map((name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`)
-  try {
-    await execute('mmdebstrap', ['--variant=minbase', `--include=${all.join(',')}`, '--dpkgopt=force-unsafe-io', ...small, suite, part])
-    renameSync(part, root)
-  } finally {
-    rmSync(part, { recursive: true, force: true })
-  }
-  return root
 }
 
 /** Makes a directory the root of new namespaces. What changes there is in memory, and gone with them. */
@@ -189,7 +154,7 @@ export async function startPbxServers(
 ): Promise<PbxServer[]> {
   const program = (await bundle('src/cli/main.ts')).slice(repository.length)
   const roots: string[] = []
-  for (const kind of kinds) roots.push(await unpacked(kind))
+  for (const { suite } of kinds) roots.push(process.env['ASTERISK_ROOT'] ?? (await debianWithAsterisk(suite)))
   return Promise.all(
     kinds.map(async ({ files }, index) => {
       const name = `pbx${index + 1}`
