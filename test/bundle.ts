@@ -1,31 +1,42 @@
 import { execFile, execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { join, parse } from 'node:path'
 import { promisify } from 'node:util'
 import { build, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
 const cache = join(root, 'node_modules', '.cache')
 
-/** Suites run side by side and build the same programs, so a file appears whole or not at all. */
+/**
+ * Like the released program, it loads only the parts that a command needs. Suites run side by side and build the same programs, so a file appears whole
+ * or not at all, and after its parts.
+ */
 async function buildForNode(source: string, outfile: string, plugins: Plugin[] = []): Promise<string> {
   const startedAt = new Date()
+  const { dir, name, ext } = parse(outfile)
   const { outputFiles } = await build({
-    entryPoints: [source],
-    outfile,
+    entryPoints: [{ in: source, out: name }],
+    outdir: dir,
+    outExtension: { '.js': ext },
+    chunkNames: `${name}-[hash]`,
     plugins,
     write: false,
     bundle: true,
+    splitting: true,
     external: ['classic-level'],
     platform: 'node',
     format: 'esm',
     banner: { js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)" },
   })
-  const part = `${outfile}.${process.pid}`
-  mkdirSync(dirname(outfile), { recursive: true })
-  writeFileSync(part, outputFiles[0]!.contents, { mode: 0o755 })
-  utimesSync(part, startedAt, startedAt)
-  renameSync(part, outfile)
+  mkdirSync(dir, { recursive: true })
+  const earlier = readdirSync(dir).flatMap((file) => (file.startsWith(`${name}-`) && file.endsWith(ext) ? [join(dir, file)] : []))
+  for (const { path, contents } of outputFiles.toSorted((a, b) => Number(a.path === outfile) - Number(b.path === outfile))) {
+    const unfinished = `${path}.${process.pid}`
+    writeFileSync(unfinished, contents, { mode: 0o755 })
+    utimesSync(unfinished, startedAt, startedAt)
+    renameSync(unfinished, path)
+  }
+  for (const file of earlier) if (!outputFiles.some(({ path }) => path === file)) rmSync(file, { force: true })
   return outfile
 }
 
@@ -38,7 +49,7 @@ function isCurrent(file: string, ...folders: readonly string[]): boolean {
   return existsSync(file) && statSync(file).mtimeMs > changedAt
 }
 
-/** Builds a program of this repository as one file with its libraries, which starts in a third of the time. Returns the path of the file. */
+/** Builds a program of this repository with its libraries, so that it starts in a third of the time. Returns its path. */
 export async function bundle(source: string): Promise<string> {
   // From here it finds the package and classic-level.
   const outfile = join(cache, `lampfield-${source.replaceAll('/', '-')}.mjs`)

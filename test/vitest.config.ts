@@ -14,6 +14,8 @@ const long = [
 const live = ['test/live/**/*.test.ts']
 /** Tests that unpack Debian systems once, and start servers from it. */
 const pbx = ['test/pbx/**/*.test.ts']
+/** Large clusters spend less time in garbage collection if the heap need not grow first. */
+const largeHeap = ['--min-semi-space-size=128', '--max-semi-space-size=128', '--initial-old-space-size=1536', '--single-threaded-gc']
 
 /** The largest clusters begin first. Otherwise they would run last and alone, with one core idle. */
 class LargestFirst extends BaseSequencer {
@@ -36,7 +38,7 @@ const config: ViteUserConfig = defineConfig({
     projects: [
       { extends: true, test: { name: 'virtual', include: virtual, exclude: long } },
       // In CI they get only the processor time that real servers leave.
-      { extends: true, test: { name: 'long', include: long, testTimeout: 1_500_000 } },
+      { extends: true, test: { name: 'long', include: long, testTimeout: 1_500_000, execArgv: largeHeap } },
       { extends: true, test: { name: 'local', include: ['test/**/*.test.ts'], exclude: [...virtual, ...long, ...live, ...pbx] } },
       // Real processes share two small cores, so one file runs after the other.
       { extends: true, test: { name: 'live', include: live, sequence: { groupOrder: 1 }, fileParallelism: false } },

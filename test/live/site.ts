@@ -21,7 +21,11 @@ export class Server {
 
   private constructor(test: TestContext, { host, ...options }: ServerOptions) {
     const command = [...(host === undefined ? [] : ['ip', 'netns', 'exec', host]), process.execPath, program]
-    this.#process = spawn(command[0]!, command.slice(1), { stdio: ['ignore', 'inherit', 'inherit', 'ipc'], serialization: 'advanced' })
+    this.#process = spawn(command[0]!, command.slice(1), {
+      env: { PATH: process.env['PATH'] },
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+      serialization: 'advanced',
+    })
     this.#process.on('message', ({ id, result, error }: { id: number; result?: unknown; error?: string }) => {
       if (error === undefined) this.#calls.get(id)!.resolve(result)
       else this.#calls.get(id)!.reject(new Error(error))
