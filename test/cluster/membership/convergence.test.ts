@@ -175,6 +175,19 @@ test.for([
   },
 )
 
+test('invariant 10: a branch keeps the lamps of another one during its handshake after an outage', async () => {
+  const { cluster, line } = await startBranches(1, 2, 100)
+  const losses = lossesOf(cluster.servers)
+  // The timeout of the other branch ends within the handshake only if the outage begins at certain moments between two heartbeats.
+  for (let round = 0; round < 30; round += 1) {
+    line.isOut = true
+    await cluster.pass(10_000)
+    line.isOut = false
+    await cluster.pass(20_000 + 2000 * cluster.random())
+  }
+  expect(losses).toEqual([])
+})
+
 test('invariant 5: the states of a dead branch end after 15 s, although a neighbour restarts and asks for a minute', async () => {
   const { cluster, offices, branches } = await startBranches(2, 2)
   branches[0].kill({ power: true })
