@@ -8,7 +8,8 @@ const runs = defineChannel({ name: 'runs', value: isFiniteNumber, lasting: true 
 const node = createNode({ cluster: 'reports', channels: [runs] })
 await node.start()
 
-for (; ; await setTimeout(100)) {
+for (;;) {
+  await setTimeout(100)
   const now = Date.now()
   const isLeader = node.leader(runs, { servers: 3 })?.status === 'self'
   if (!isLeader || now < (node.get(runs, 'report') ?? 0) + periodMs) continue
