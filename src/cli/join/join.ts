@@ -6,7 +6,7 @@ import { dirname, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import { isDeepStrictEqual, promisify } from 'node:util'
-import { hostOf, isLoopback, parsePeer } from '../../cluster/network/address.ts'
+import { hostOf, isLoopback, parsePeer, peerText } from '../../cluster/network/address.ts'
 import type { ControlClient } from '../../control/client.ts'
 import type { Member } from '../../control/schemas.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
@@ -95,12 +95,6 @@ function reachable(addresses: readonly string[]): string[] {
   const first = sorted.filter((address, index) => index === 0 || hostOf(sorted[index - 1]!) !== hostOf(address))
   const outside = first.filter((address) => !isLoopback(address) && !isBridge(address))
   return outside.length > 0 ? outside : first
-}
-
-/** A multiaddress as people write it. */
-function peerText(address: string): string {
-  const [, kind, host, , port] = address.split('/')
-  return kind === 'ip6' ? `[${host}]:${port}` : kind === 'ip4' || kind === 'dns4' ? `${host}:${port}` : address
 }
 
 function write({ options, terminal, client }: Call, invitation: Invitation): string[] {

@@ -1,5 +1,5 @@
 /** The diagnosis of connectivity: it explains why a node has no connection with others, or one that carries no states. */
-import { elsewhereFirst, hostOf, isLoopback } from '../network/address.ts'
+import { elsewhereFirst, hostOf, isLoopback, peerText } from '../network/address.ts'
 import type { Clock } from '../environment.ts'
 import type { Dialler } from './dialler.ts'
 import { placeOf, type Member } from './member.ts'
@@ -94,7 +94,7 @@ const offline =
 function blocked(addresses: readonly string[], own: readonly string[]): string {
   const sorted = addresses.toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
   const address = elsewhereFirst(sorted, own)[0]!
-  return `${hostAndPort(address)} is heard but cannot be reached: its firewall must let TCP port ${address.split('/')[4]} through.`
+  return `${peerText(address)} is heard but cannot be reached: its firewall must let TCP port ${address.split('/')[4]} through.`
 }
 
 const stalled = (member: Member): string =>
@@ -102,7 +102,7 @@ const stalled = (member: Member): string =>
   'lower the MTU on both servers to that of the tunnel, or let the router clamp the MSS of TCP.'
 
 const unanswered = (address: string): string =>
-  `No server answers at the peer address ${hostAndPort(address)}: see whether the address is right, its node runs, the line is up and the port is open.`
+  `No server answers at the peer address ${peerText(address)}: see whether the address is right, its node runs, the line is up and the port is open.`
 
 function sentenceOf(obstacle: Obstacle): string {
   const { kind, host } = obstacle
@@ -117,9 +117,4 @@ function sentenceOf(obstacle: Obstacle): string {
     )
   const name = obstacle.cluster === undefined ? 'another cluster' : `the cluster ${JSON.stringify(obstacle.cluster)}`
   return `${host} belongs to ${name}: if both belong together, give them the same cluster name.`
-}
-
-function hostAndPort(address: string): string {
-  const [, kind, host, , port] = address.split('/')
-  return kind === 'ip6' ? `[${host}]:${port}` : `${host}:${port}`
 }

@@ -39,6 +39,12 @@ export function parseAddress(text: string): string {
   }
 }
 
+/** A multiaddress as people write it. */
+export function peerText(address: string): string {
+  const [, kind, host, , port] = address.split('/')
+  return kind === 'ip6' ? `[${host}]:${port}` : kind === 'ip4' || kind === 'dns4' ? `${host}:${port}` : address
+}
+
 /** The IP address or the name in a multiaddress. */
 export const hostOf = (address: string): string => address.split('/')[2]!
 
