@@ -26,6 +26,8 @@ export interface Timeouts {
   readonly silenceMs: number
   /** A member that restarts gets this time beside that which it asked for, to find out anew how slow its link is. */
   readonly returnMs: number
+  /** Added behind an outage: the member's evidence can be a heartbeat older than the outage, and the next dial a second away. */
+  readonly graceMs: number
 }
 
 /**
@@ -42,7 +44,7 @@ export function timeouts(heartbeatMs: number, { nextMs, isConnected }: { nextMs:
   const silenceMs = Math.max(farMs, 3 * heartbeatMs)
   if (farMs === 0) {
     const [repeatMs, ackMs, refuteMs] = [0.2 * heartbeatMs, 0.8 * heartbeatMs, 1.65 * heartbeatMs]
-    return { askMs, repeatMs, quietMs, ackMs, refuteMs, leastMs: 0, closeMs: ackMs + refuteMs, silenceMs, returnMs: 0 }
+    return { askMs, repeatMs, quietMs, ackMs, refuteMs, leastMs: 0, closeMs: ackMs + refuteMs, silenceMs, returnMs: 0, graceMs: 0 }
   }
   const halfMs = silenceMs / 2
   return {
@@ -55,5 +57,6 @@ export function timeouts(heartbeatMs: number, { nextMs, isConnected }: { nextMs:
     closeMs: Math.max(resumedMs, halfMs),
     silenceMs,
     returnMs: 2 * silenceMs,
+    graceMs: heartbeatMs + 1000,
   }
 }

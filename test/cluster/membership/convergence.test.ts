@@ -188,6 +188,56 @@ test('invariant 10: a branch keeps the lamps of another one during its handshake
   expect(losses).toEqual([])
 })
 
+/** Two branches behind NAT. The last server reaches the head office only through the other one of its branch. */
+async function startBranchWithRelay(roundTripMs: number) {
+  const cluster = new VirtualCluster({ seed: 1 })
+  cluster.hub.line(['server2'], { nat: true, roundTripMs: 20 })
+  const line = cluster.hub.line(['server3', 'server4'], { nat: true, roundTripMs })
+  cluster.hub.firewall('server4', 'server1')
+  const servers = [...(await cluster.add(1)), ...(await cluster.add(3, { peers: ['server1'] }))] as Servers
+  for (const server of servers) void light(server)
+  await cluster.pass(30_000)
+  expect(showAll(servers)).toBe(true)
+  return { cluster, servers, line }
+}
+
+test('invariant 10: no lamp goes out in an outage of 10 s beyond a relay', async () => {
+  const { cluster, servers, line } = await startBranchWithRelay(250)
+  const losses = lossesOf(servers)
+  for (let round = 0; round < 30; round += 1) {
+    line.isOut = true
+    await cluster.pass(10_000)
+    line.isOut = false
+    await cluster.pass(25_000 + 2000 * cluster.random())
+  }
+  expect(losses).toEqual([])
+})
+
+test('invariant 5: the states beyond a relay end after 15 s if the outage lasts', async () => {
+  const { cluster, servers, line } = await startBranchWithRelay(100)
+  const [, otherBranch, , relayed] = servers
+  for (let round = 0; round < 10; round += 1) {
+    line.isOut = true
+    await cluster.pass(15_500)
+    expect([shows(otherBranch, relayed), shows(relayed, otherBranch)]).toEqual([false, false])
+    line.isOut = false
+    await cluster.pass(30_000 + 2000 * cluster.random())
+    expect(showAll(servers)).toBe(true)
+  }
+})
+
+test('invariant 5: the states of a dead branch end after 15 s, although pings on another link have waited for an outage', async () => {
+  const { cluster, branches, line } = await startBranches(1, 3)
+  const [, dead, viewer] = branches
+  dead.kill({ power: true })
+  await cluster.pass(6000)
+  line.isOut = true
+  await cluster.pass(5000)
+  line.isOut = false
+  await cluster.pass(4500)
+  expect(shows(viewer, dead)).toBe(false)
+})
+
 test('invariant 5: the states of a dead branch end after 15 s, although a neighbour restarts and asks for a minute', async () => {
   const { cluster, offices, branches } = await startBranches(2, 2)
   branches[0].kill({ power: true })
