@@ -26,10 +26,10 @@ test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), restartThenSnapsho
   },
 )
 
-/** A line goes out soon after an outage of another one, which must not count as slow any more. */
-const afterAnOutage = 654
+/** The link of a branch is out, and one of its servers asks the other one for those beyond. `faults.ts` plants the fault. */
+const beyondRelay = 19
 
-test.each([1, 2, 3, 4, 5, 6, afterAnOutage])('invariants 1, 5, 9 and 10 hold in the random history %i of several sites', async (seed) => {
+test.each([1, 2, 3, 4, 5, 6, beyondRelay])('invariants 1, 5, 9 and 10 hold in the random history %i of several sites', async (seed) => {
   await simulateSites(seed).catch((cause: Error) => {
     throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --sites --verbose`, { cause })
   })
@@ -40,11 +40,8 @@ const seeds = (count: number): number[] => Array.from({ length: count }, (_, ind
 /** The standby of a pair takes over, and hears only later that its partner stands by. */
 const takeOver = 47
 
-/** A server crashes while one of its links looks slow, and its old run must not lengthen the timeouts of others. */
-const slowAtCrash = 179
-
-/** The same for a link that looked slow and stays closed, while others relay its member. */
-const slowAndClosed = 797
+/** A link looks slow, and then its server crashes or it stays closed. `faults.ts` plants both faults, and begins at these seeds. */
+const [slowAtCrash, slowAndClosed] = [179, 797]
 
 test.each([...seeds(30), takeOver, slowAtCrash, slowAndClosed])(
   'invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i',

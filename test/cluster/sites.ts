@@ -3,7 +3,7 @@ import { AssertionError } from 'node:assert'
 import { VirtualCluster, type VirtualLine, type VirtualServer } from 'lampfield/testing'
 
 /** The times that the manual states. */
-const stated = { nearMs: 3000, farMs: 15_000, slowMs: 60_000, outageMs: 10_000 }
+const stated = { nearMs: 3000, farMs: 15_000, slowMs: 60_000, outageMs: 10_000, pauseMs: 2000 }
 /** Until everything is right again after the longest pause between two dials, with a handshake on the slowest line and one that fails. */
 const healMs = 180_000
 /** A line that was full counts as slow for some pings more, and its connections can have been replaced. */
@@ -14,6 +14,8 @@ export async function simulateSites(seed: number, { steps = 12, isVerbose = fals
   const cluster = new VirtualCluster({ seed })
   const { clock, hub, random, servers } = cluster
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)]!
+  /** A promise is weakest at its limit, which a uniform draw never reaches. */
+  const upTo = (limitMs: number): number => limitMs * Math.min(1, 2 * random())
   const log = (...what: readonly unknown[]): void =>
     void (isVerbose && process.stdout.write(`${clock.now().toFixed(1)} ${what.join(' ')}\n`))
   const fail = (invariant: number, problem: string): never => {
@@ -95,7 +97,7 @@ export async function simulateSites(seed: number, { steps = 12, isVerbose = fals
   for (let left = pick([1, 2, 3]); left > 0; left -= 1) {
     const names = Array.from({ length: pick([1, 1, 2]) }, (_, index) => `server${servers.length + index + 1}`)
     const rate = { kbitPerSecond: pick([256, 1000, Infinity]), bufferMs: pick([300, 1000, 3000]) }
-    const options = { roundTripMs: pick([20, 40, 40, 60, 60, 600]), nat: random() < 0.6, ...rate }
+    const options = { roundTripMs: pick([20, 40, 60, 100, 150, 600]), nat: random() < 0.6, ...rate }
     log('line', lines.length, names, JSON.stringify(options), 'peers', peers)
     const line = hub.line(names, options)
     lines.push(line)
@@ -112,10 +114,14 @@ export async function simulateSites(seed: number, { steps = 12, isVerbose = fals
   const isAcross = (line: VirtualLine, a: VirtualServer, b: VirtualServer): boolean => (lineOf.get(a) === line) !== (lineOf.get(b) === line)
   const isConnected = (a: VirtualServer, b: VirtualServer): boolean => a.network.connections.has(b.network.peer)
   const disturbances: Readonly<Record<string, (line: VirtualLine, server: VirtualServer) => Promise<void>>> = {
-    async 'a short outage'(line) {
-      line.isOut = true
-      await pass(stated.outageMs * random() ** 0.3)
-      line.isOut = false
+    async 'short outages'(line) {
+      // Each begins at another moment between two heartbeats.
+      for (let left = pick([1, 8]); left > 0; left -= 1) {
+        line.isOut = true
+        await pass(upTo(stated.outageMs))
+        line.isOut = false
+        if (left > 1) await converge().then(() => pass(random() * 3000))
+      }
     },
     async 'a backup begins or ends'(line) {
       // The round trip over two full lines is longer than the stated limit.
@@ -144,8 +150,8 @@ export async function simulateSites(seed: number, { steps = 12, isVerbose = fals
     },
     async 'a process stands still'(_, server) {
       away = server
-      const ms = pick([2000, 8000]) * random()
-      mayLose = (viewer, other) => ms > 2000 && other === server && lineOf.get(viewer) === lineOf.get(server)
+      const ms = upTo(pick([stated.pauseMs, 8000]))
+      mayLose = (viewer, other) => ms > stated.pauseMs && other === server && lineOf.get(viewer) === lineOf.get(server)
       hub.pause(server.name)
       await pass(ms)
       hub.resume(server.name)
