@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { has } from '../test/machine.ts'
+import { hasAsterisk } from '../test/pbx/debian.ts'
 import type { ManagerMessage } from '../test/pbx/manager.ts'
 import { plain } from '../test/pbx/plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from '../test/pbx/server.ts'
@@ -67,7 +68,9 @@ function shown({ manager }: PbxServer, state: string, devices: ReadonlySet<strin
 export const asterisk: Suite = {
   title: 'Two real Asterisk servers, each with its node, by turns with the same servers that publish to each other',
   async run(bench) {
-    if (!has('root', 'ip', 'mmdebstrap')) return bench.leaveOut('asterisk', 'it needs root, ip and mmdebstrap')
+    // The namespaces of a suite have no route to Debian's mirrors.
+    if (!has('root') || !hasAsterisk(plain.suite))
+      return bench.leaveOut('asterisk', 'it needs root, and the Debian with Asterisk that "npm run test:asterisk" downloads once')
     for (const [way, kindOf] of Object.entries(ways)) {
       const ends: (() => void | Promise<void>)[] = []
       try {

@@ -94,10 +94,12 @@ function isWritable(directory: string): boolean {
   }
 }
 
+const withSystemd = (packages: readonly string[]): string[] => ['adduser', 'systemd', ...packages]
+const rootOf = (suite: string, packages: readonly string[]): string => join(cache, [suite, ...withSystemd(packages)].join('+'))
+
 /** The directory of a new Debian with systemd and these packages. It is never changed, so all tests share it. */
 export async function newDebian(suite: string, packages: readonly string[] = []): Promise<string> {
-  const all = ['adduser', 'systemd', ...packages]
-  const root = join(cache, [suite, ...all].join('+'))
+  const [all, root] = [withSystemd(packages), rootOf(suite, packages)]
   if (existsSync(root)) return root
   mkdirSync(cache, { recursive: true })
   const part = mkdtempSync(join(cache, 'part-'))
@@ -112,4 +114,8 @@ export async function newDebian(suite: string, packages: readonly string[] = [])
   return root
 }
 
-export const debianWithAsterisk = (suite: string): Promise<string> => newDebian(suite, ['asterisk', 'iproute2'])
+const ofPbx = ['asterisk', 'iproute2']
+export const debianWithAsterisk = (suite: string): Promise<string> => newDebian(suite, ofPbx)
+
+/** Whether servers with Asterisk can start without a download. */
+export const hasAsterisk = (suite: string): boolean => existsSync(process.env['ASTERISK_ROOT'] ?? rootOf(suite, ofPbx))
