@@ -205,6 +205,8 @@ test.for(['0348c29', 'c085828'])('a node of %s is not disturbed by shared texts,
   await b.client.deleteValue('desk/104')
   await until(async () => (await a.client.value('desk/104')) === undefined)
   await old.shows('Custom:job', 'INUSE')
+  // An earlier release passes on values in a sync, but signs of life only by gossip, so they can arrive a heartbeat later.
+  for (const { client } of [a, b]) await until(async () => (await client.members()).filter(({ status }) => status === 'alive').length === 2)
   expect(await old.client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }, { verdict: 'agrees' }], alarms: [] })
 })
 
