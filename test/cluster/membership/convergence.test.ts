@@ -175,19 +175,6 @@ test.for([
   },
 )
 
-test('invariant 10: a branch keeps the lamps of another one during its handshake after an outage', async () => {
-  const { cluster, line } = await startBranches(1, 2, 100)
-  const losses = lossesOf(cluster.servers)
-  // The timeout of the other branch ends within the handshake only if the outage begins at certain moments between two heartbeats.
-  for (let round = 0; round < 30; round += 1) {
-    line.isOut = true
-    await cluster.pass(10_000)
-    line.isOut = false
-    await cluster.pass(20_000 + 2000 * cluster.random())
-  }
-  expect(losses).toEqual([])
-})
-
 /** Two branches behind NAT. The last server reaches the head office only through the other one of its branch. */
 async function startBranchWithRelay(roundTripMs: number) {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -201,14 +188,18 @@ async function startBranchWithRelay(roundTripMs: number) {
   return { cluster, servers, line }
 }
 
-test('invariant 10: no lamp goes out in an outage of 10 s beyond a relay', async () => {
-  const { cluster, servers, line } = await startBranchWithRelay(250)
-  const losses = lossesOf(servers)
+test.for([
+  ['during the handshake with the relay', () => startBranches(1, 2, 100), 20_000],
+  ['beyond a relay', () => startBranchWithRelay(250), 25_000],
+] as const)('invariant 10: branches keep the lamps of each other after an outage of 10 s, %s', async ([, startCluster, calmMs]) => {
+  const { cluster, line } = await startCluster()
+  const losses = lossesOf(cluster.servers)
+  // A timeout ends before the new connection only if the outage begins at certain moments between two heartbeats.
   for (let round = 0; round < 30; round += 1) {
     line.isOut = true
     await cluster.pass(10_000)
     line.isOut = false
-    await cluster.pass(25_000 + 2000 * cluster.random())
+    await cluster.pass(calmMs + 2000 * cluster.random())
   }
   expect(losses).toEqual([])
 })
