@@ -80,6 +80,36 @@ test('a server that was suspended for 10 s accuses no other one when it continue
   }
 })
 
+test('a server that is frozen while another one stops for a restart gets the goodbye, and keeps the lamps', async (t) => {
+  const servers = await startAll(t, [{}, {}])
+  const [leaving, frozen] = servers as [Server, Server]
+  await set(servers, 'INUSE')
+  await show(servers, lampsOf(servers), 'INUSE')
+  // It then sends before it reads. The second write to a closed socket fails, and Node.js discards what is still unread.
+  const hasThawed = frozen.run(async ({ node }) => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200)
+    for (const lamp of ['PJSIP/3', 'PJSIP/4', 'PJSIP/5']) {
+      await node.set('device_state', lamp, 'INUSE')
+      for (let tick = 0; tick < 10; tick += 1) await new Promise((resolve) => process.nextTick(resolve))
+    }
+  })
+  await setTimeout(100)
+  await leaving.run(({ node }) => node.stop({ returnMs: 60_000 }))
+  leaving.signal('SIGKILL')
+  await hasThawed
+  await frozen.until(({ node }) => node.members().some(({ connected }) => !connected))
+  // Longer than a server without a goodbye counts.
+  await setTimeout(3000)
+  expect(await frozen.run(({ node }) => node.get('device_state', 'PJSIP/1'))).toBe('INUSE')
+})
+
+test('a node stops although a server never answers its goodbye', async (t) => {
+  const [leaving, frozen] = (await startAll(t, [{}, {}])) as [Server, Server]
+  frozen.signal('SIGSTOP')
+  await leaving.run(({ node }) => node.stop())
+  expect(await leaving.run(({ node }) => node.status)).toBe('stopped')
+})
+
 test('branches that are connected only with the head office see each other', async (t) => {
   const lan = new Lan(t, 7)
   lan.separate(lan.hosts.slice(1))
