@@ -106,6 +106,25 @@ test('sites that reach only the head office keep the lamps of each other while i
   for (const { node } of sites) expect(node.list('device_state')).toHaveLength(sites.length)
 })
 
+test('the states from before a reboot do not return when the next run stops, and one of its last changes is lost', async () => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [a, b] = await cluster.add(2)
+  await cluster.settle()
+  const record: unknown[] = []
+  b!.node.addEventListener('change', ({ detail }) => record.push(detail.after))
+  void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+  await cluster.pass(100)
+  a!.kill({ power: true })
+  await a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
+  await cluster.until(() => record.length === 2, 2000)
+  vi.spyOn(a!.network, 'publish').mockImplementationOnce(() => {})
+  void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
+  await cluster.pass(50)
+  await a!.stop()
+  await cluster.pass(10_000)
+  expect(record).toEqual(['INUSE', 'NOT_INUSE', undefined])
+})
+
 test('a machine that is set back to a snapshot with its memory is heard again at once', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b, c] = await cluster.add(3)

@@ -7,17 +7,15 @@ import { simulateTopology } from './topologies.ts'
 const first = (count: number, size: number): [seed: number, size: number][] =>
   Array.from({ length: count }, (_, index) => [index + 1, size])
 
-/** A server restarts, one node misses its goodbye, and a second later it is set back. */
-const restartThenSnapshot = [968, 8] as const
-
-/** A server whose clock was ahead and the copy of its disk start with one incarnation. */
-const equalTwins = [290, 3] as const
-
-/** A server is suspended at the end of a suspicion, and the suspect returns meanwhile. */
-const lateSuspension = [57, 8] as const
+// A change of the engine or of a generator gives a seed another history. So a fault needs a test of its own, or a place in `faults.ts`.
+const further: [seed: number, size: number][] = [
+  [968, 8],
+  [290, 3],
+  [57, 8],
+]
 
 // Most clusters have two or three servers. There, no other server makes up for a fault.
-test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), restartThenSnapshot, equalTwins, lateSuspension])(
+test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), ...further])(
   'invariants 1 to 10 hold in the random history %i of %i servers',
   async (seed, size) => {
     await simulate(seed, { size }).catch((cause: Error) => {
@@ -37,13 +35,10 @@ test.each([1, 2, 3, 4, 5, 6, beyondRelay])('invariants 1, 5, 9 and 10 hold in th
 
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
 
-/** The standby of a pair takes over, and hears only later that its partner stands by. */
-const takeOver = 47
-
 /** A link looks slow, and then its server crashes or it stays closed. `faults.ts` plants both faults, and begins at these seeds. */
 const [slowAtCrash, slowAndClosed] = [179, 797]
 
-test.each([...seeds(30), takeOver, slowAtCrash, slowAndClosed])(
+test.each([...seeds(30), 47, slowAtCrash, slowAndClosed])(
   'invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i',
   async (seed) => {
     await simulateTopology(seed).catch((cause: Error) => {
@@ -52,10 +47,7 @@ test.each([...seeds(30), takeOver, slowAtCrash, slowAndClosed])(
   },
 )
 
-/** A server restarts that has set a value with both a signal and a time to live. */
-const boundAndBrief = 119
-
-test.each([...seeds(40), boundAndBrief])('invariants 1, 12 and 13 hold in the random history %i of lasting values', async (seed) => {
+test.each([...seeds(40), 119])('invariants 1, 12 and 13 hold in the random history %i of lasting values', async (seed) => {
   await simulateLasting(seed).catch((cause: Error) => {
     throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --lasting --verbose`, { cause })
   })

@@ -161,6 +161,18 @@ test('a value with a signal ends with the next start of its server, also in a ch
   expect(shown([a, b, c], 'notes')).toEqual(none)
 })
 
+test('a value with a signal and a time to live ends everywhere with the next start of its server', async () => {
+  const [cluster, a, b, c] = await startThree()
+  await a.node.set(db, 'CF/104', 'bound', { signal: new AbortController().signal, ttlMs: dayMs })
+  await cluster.pass(5000)
+  a.kill()
+  await cluster.pass(5000)
+  expect(shown([b, c])).toEqual(['bound', 'bound'])
+  await a.start()
+  await cluster.pass(3000)
+  expect(shown([a, b, c])).toEqual(none)
+})
+
 test.for([db, 'notes'])('a head office without the channel %s relays the values of a branch that has left', async (channel) => {
   const cluster = new VirtualCluster({ seed: 1 })
   for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
