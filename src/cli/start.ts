@@ -142,9 +142,7 @@ class Service {
       counts: () => ({ ...this.#hooks.counts(), ...this.#bridge?.counts() }),
       asterisk: this.#bridge === undefined ? undefined : () => this.#bridge!.status(),
     }))
-    await control.start()
-    // Lamps work without the page, so another program on its port must not stop the node.
-    await control.useHttp(httpOptions(this.#settings)).catch((error: Error) => log.error(error.message))
+    await control.start(httpOptions(this.#settings))
     node.introduce(() => this.#facts())
     node.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
       if (!this.#logger.isLevelEnabled('debug')) return

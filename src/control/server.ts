@@ -59,8 +59,8 @@ export class ControlServer {
     return `http://${family === 'IPv6' ? `[${address}]` : address}:${port}`
   }
 
-  /** Rejects with a `LampfieldError`, and then nothing listens. */
-  async start(): Promise<void> {
+  /** The unix socket opens last, since scripts take its answer for the end of the start. Rejects with a `LampfieldError`, and then nothing listens. */
+  async start(http?: HttpOptions): Promise<void> {
     const { dataDirectory, counts, log } = this.#options
     const path = socketPath(dataDirectory)
     const sources = {
@@ -73,6 +73,8 @@ export class ControlServer {
     }
     const app = await createApp(sources, log)
     this.#answer = (request, response) => app.routing(request, response)
+    // Lamps work without the page, so another program on its port must not stop the node.
+    await this.useHttp(http).catch((error: Error) => log.error(error.message))
     try {
       // A process that was killed leaves its socket behind.
       await rm(path, { force: true })

@@ -1,10 +1,11 @@
 import { execFileSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { Check } from 'typebox/schema'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { systemClock, type Clock } from '../../src/cluster/environment.ts'
-import { ControlClient } from '../../src/control/client.ts'
+import { ControlClient, socketPath } from '../../src/control/client.ts'
 import { has } from '../machine.ts'
 import { ServedNode } from './served-node.ts'
 
@@ -166,6 +167,15 @@ test('event streams end with the event `end` when the node stops', async () => {
   await reading
   expect(types.at(-1)).toBe('end')
   await expect(delta.client.members()).rejects.toMatchObject({ code: 'not-running' })
+})
+
+test('the HTTP port is open as soon as the unix socket is', async () => {
+  await using served = await ServedNode.start('gamma')
+  await served.server.stop()
+  const started = served.server.start({ host: '127.0.0.1', port: 0 })
+  while (!existsSync(socketPath(served.directory))) await setImmediate()
+  expect(served.server.url).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/)
+  await started
 })
 
 test('a wrong request is answered with a sentence that says what is right', async () => {

@@ -41,8 +41,7 @@ export class ServedNode implements AsyncDisposable {
     })
     await node.start()
     const served = new ServedNode(node, options)
-    await served.server.start()
-    await served.server.useHttp({ host: '127.0.0.1', port: 0 })
+    await served.server.start({ host: '127.0.0.1', port: 0 })
     await node.until(() => node.members().filter(({ status, complete }) => status === 'alive' && complete).length === others.length)
     return served
   }
