@@ -19,6 +19,8 @@ async function show(servers: readonly Server[], lamps: readonly string[], state:
   await Promise.all(servers.map((each) => each.until(shows, lamps, state)))
 }
 
+const areNear = ({ node }: Inside): boolean => node.members().every(({ connected, distance }) => connected && distance === 'near')
+
 async function cutAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   const name = mdns ? 'with mDNS' : 'without mDNS'
   const lan = new Lan(t, 3)
@@ -30,7 +32,6 @@ async function cutAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   await set(servers, 'INUSE')
   await show(servers, lamps, 'INUSE')
   // On a busy machine a neighbour looks far until one ping is quick. While its first pings are under way, it can look near without one.
-  const areNear = ({ node }: Inside): boolean => node.members().every(({ connected, distance }) => connected && distance === 'near')
   await Promise.all(servers.map((each) => each.until(areNear)))
   await setTimeout(3000)
   await Promise.all(servers.map((each) => each.until(areNear)))
@@ -53,7 +54,8 @@ test('the end of a killed process is seen before a heartbeat is missing', async 
   const heartbeatMs = 10_000
   const servers = await startAll(t, [{ heartbeatMs }, { heartbeatMs }, { heartbeatMs }])
   await set(servers, 'INUSE')
-  await Promise.all(servers.map((each) => each.until(({ node }) => node.members().every(({ connected }) => connected))))
+  // A neighbour that still looks far is no witness of the crash of a near one.
+  await Promise.all(servers.map((each) => each.until(areNear)))
   // One of them has heard more of the third than the other.
   await servers[0]!.run(async ({ node }) => void (await node.check()))
   servers[2]!.signal('SIGKILL')
