@@ -105,7 +105,8 @@ test('a server that is frozen while another one stops for a restart gets the goo
   expect(await frozen.run(({ node }) => node.get('device_state', 'PJSIP/1'))).toBe('INUSE')
 })
 
-test('a node stops although a server never answers its goodbye', async (t) => {
+// The time limits of a stream or a socket would end the wait as well, after 40 s or more.
+test('a node stops although a server never answers its goodbye', { timeout: 30_000 }, async (t) => {
   const [leaving, frozen] = (await startAll(t, [{}, {}])) as [Server, Server]
   frozen.signal('SIGSTOP')
   await leaving.run(({ node }) => node.stop())
