@@ -56,7 +56,10 @@ test('check and explain name the commands that clear what a deleted extension ha
   await expect.poll(() => ask('check')).toContain('different numbers')
   expect(await ask('check')).not.toContain('deleted')
   await alpha.node.unset('device_state', 'PJSIP/103')
-  const [lamp, mailbox] = ['asterisk -rx "devstate change Custom:DND103 UNAVAILABLE"', 'lampfield mwi set 103@default 0 0']
+  const [lamp, mailbox] = [
+    'asterisk -rx "database del DND 103"; asterisk -rx "devstate change Custom:DND103 UNAVAILABLE"',
+    'lampfield mwi set 103@default 0 0',
+  ]
   expect((await ask('check')).match(/(?<=deleted on alpha, run there: ).*/g)).toEqual([lamp, mailbox])
   expect([await ask('explain', 'Custom:DND103'), await ask('explain', '103@default')]).toEqual(
     [lamp, mailbox].map((command) => expect.stringContaining(command)),

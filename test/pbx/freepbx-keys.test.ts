@@ -2,7 +2,7 @@
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { has } from '../machine.ts'
 import { example } from '../manual/pages.ts'
-import { during, until } from '../wait.ts'
+import { during, pass, until } from '../wait.ts'
 import { freepbx, type FreepbxOptions } from './freepbx.ts'
 import { fileLifetime } from './lifetime.ts'
 import { hangUpAll, Phone } from './phone.ts'
@@ -14,7 +14,8 @@ const berlin: FreepbxOptions = {
   phones: [100, 101, 102, 110, 120, 99_101, 5001, 5002],
   devices: { 101: [99_101, 5001, 5002] },
   sister: '10.77.0.2',
-  routes: { _2XX: [3] },
+  branch: '10.77.0.3',
+  routes: { _2XX: [3], _3XX: [2] },
 }
 /** It reaches 10X by the trunk and, if that fails, by the carrier; 11X by the carrier alone, also on congestion; 12X by IAX2. */
 const paris: FreepbxOptions = {
@@ -25,28 +26,32 @@ const paris: FreepbxOptions = {
   congested: { _10X: 1, _11X: 1 },
   hasBadNumber: false,
 }
+/** Its only trunk leads to the first server. */
+const rome: FreepbxOptions = { extensions: [300, 301], phones: [300, 301], branch: '10.77.0.1' }
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePBX', () => {
+describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with FreePBX', () => {
   const life = fileLifetime()
-  let [a, b] = [] as unknown as [PbxServer, PbxServer]
+  let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
   const phones = new Map<number, Phone>()
   const phone = (number: number): Phone => phones.get(number)!
-  const hangUp = (): Promise<void> => hangUpAll([a, b], [...phones.values()])
+  const hangUp = (): Promise<void> => hangUpAll([a, b, c], [...phones.values()])
 
   beforeAll(async () => {
-    ;[a, b] = (await startPbxServers(life, [freepbx(berlin), freepbx(paris)])) as [PbxServer, PbxServer]
+    ;[a, b, c] = (await startPbxServers(life, [berlin, paris, rome].map(freepbx))) as [PbxServer, PbxServer, PbxServer]
     for (const [server, options] of [
       [a, berlin],
       [b, paris],
+      [c, rome],
     ] as const) {
       for (const user of options.extensions) {
         await server.console(`database put AMPUSER ${user}/device ${user}`)
         await server.console(`database put AMPUSER ${user}/voicemail default`)
+        await server.console(`database put DEVICE ${user}/dial PJSIP/${user}`)
       }
       for (const number of options.phones!) phones.set(number, await Phone.plug(server, number))
     }
     await a.console('database put DEVICE 5002/type adhoc')
-    await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+    await Promise.all([a, b, c].map((server) => server.run('lampfield asterisk setup --yes')))
   })
   afterEach(hangUp)
 
@@ -76,7 +81,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
 
   test.each([
     ['the other server', 200, 101],
-    ['the other server, behind IAX2', 200, 120],
+    ['the other server, whose route is by IAX2', 200, 120],
     ['the own server', 110, 101],
   ])('** answers a call that rings on %s', async (_, picker, callee) => {
     const lamp = await phone(picker).watch(String(callee))
@@ -91,7 +96,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
   test('a pickup never reaches the carrier, although a call does', async () => {
     void phone(100).dial('110')
     await expect.poll(await phone(200).watch('110')).toBe('early')
-    expect(await phone(200).dial('**110')).toBeGreaterThan(400)
+    expect(await phone(200).dial('**110')).toBe(200)
+    await hangUp()
     // The other server declines, as when the ringing has just ended.
     await a.run('lampfield set PJSIP/102 RINGING')
     await expect.poll(await phone(200).watch('102')).toBe('early')
@@ -99,6 +105,75 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
     expect(phone(49).calls).toEqual([])
     void phone(200).dial('110')
     await expect.poll(() => phone(49).calls).toEqual(['110'])
+  })
+
+  test('a pickup takes the next trunk when one is disabled', async () => {
+    await b.manager.action('Setvar', { Variable: 'OUTDISABLE_3', Value: 'on' })
+    void phone(100).dial('101')
+    await expect.poll(await phone(200).watch('101')).toBe('early')
+    const status = await phone(200).dial('**101')
+    await b.manager.action('Setvar', { Variable: 'OUTDISABLE_3', Value: 'off' })
+    expect(status).toBe(200)
+    expect(await b.console('core show channels concise')).toContain('IAX2/sister')
+  })
+
+  test('after a pickup the call has no variable of ours, and can be transferred to an outside number', async () => {
+    void phone(100).dial('101')
+    await expect.poll(await phone(200).watch('101')).toBe('early')
+    expect(await phone(200).dial('**101')).toBe(200)
+
+    const channels = (await b.console('core show channels concise')).match(/^[^!\n]+/gm)!
+    expect(channels).toHaveLength(2)
+    for (const channel of channels) {
+      const [, variables] = /Variables:([^]*?)CDR Variables/.exec(await b.console(`core show channel ${channel}`))!
+      // Asterisk and FreePBX write their variables in capitals.
+      expect(variables).not.toMatch(/^(OUT|[a-z])/m)
+    }
+    await phone(200).transfer('119')
+    await expect.poll(() => phone(49).calls, { timeout: 10_000 }).toContain('119')
+  })
+
+  test('of two people who pick up one call across a slow link, one gets it', async () => {
+    const call = phone(100).dial('102')
+    await until(() => phone(102).isRinging)
+    await expect.poll(await phone(200).watch('102')).toBe('early')
+    // The first pickup is still on its way when the second one begins.
+    await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
+    const first = phone(200).dial('**102')
+    await pass(80)
+    const second = phone(201).dial('**102')
+    await pass(200)
+    await a.run('kill -CONT $(cat /run/asterisk/asterisk.pid)')
+
+    expect([await first, await second].filter((status) => status === 200)).toHaveLength(1)
+    expect(await call).toBe(200)
+  })
+
+  test('a branch picks up a call of another branch through the head office, and a pickup that finds none ends', async () => {
+    const call = phone(300).dial('301')
+    await expect.poll(await phone(200).watch('301')).toBe('early')
+    expect(await phone(200).dial('**301')).toBe(200)
+    expect(await call).toBe(200)
+    await hangUp()
+
+    // No server has this user, so each one passes the pickup on.
+    await c.run('lampfield set PJSIP/555 RINGING')
+    await expect.poll(await phone(200).watch('555')).toBe('early')
+    const from = a.manager.events.length
+    expect(await phone(200).dial('**555')).toBeGreaterThan(400)
+    // The call that came in, and one over each of its three trunks.
+    expect(a.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel')).toHaveLength(4)
+  })
+
+  test('the commands of check clear the lamp and the key that a deleted extension has left', async () => {
+    await b.console('database put DND 110 YES')
+    await b.console('devstate change Custom:DND110 BUSY')
+    const commands = async (): Promise<string | undefined> => /run there: (.*)/.exec(await b.run('lampfield check || true'))?.[1]
+    await expect.poll(commands).toBeDefined()
+
+    await b.run((await commands())!)
+    expect(await b.console('database show DND')).not.toContain('/DND/110')
+    await expect.poll(commands).toBeUndefined()
   })
 
   test('the voicemail key lights for a mailbox of any server, and opens it on its own server', async () => {
@@ -115,8 +190,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on two servers with FreePB
       await a.run(`cd /etc/asterisk; cp extensions_additional.conf /var/tmp/; sed -i '${change}' extensions_additional.conf`)
       return a.run('lampfield asterisk setup; cat /var/tmp/extensions_additional.conf >/etc/asterisk/extensions_additional.conf')
     }
-    expect(await setUpWith('/^OUT_[34]/d')).toContain('note: Pickup with ** reaches no other server')
-    expect(await setUpWith('s/(3,${EXTEN})/(3,${EXTEN:1})/')).toMatch(/note: Pickup .* the trunk sister have one/)
+    expect(await setUpWith('/^OUT_[234]/d')).toContain('note: Pickup with ** reaches no other server')
+    // A pickup takes no route, so a dial prefix does not matter.
+    expect(await setUpWith('s/(3,${EXTEN})/(3,${EXTEN:1})/')).not.toContain('Pickup')
     expect(await a.run('lampfield asterisk setup')).not.toContain('Pickup')
   })
 

@@ -13,10 +13,14 @@ export interface FreepbxOptions {
   readonly devices?: Readonly<Record<number, readonly number[]>>
   /** The address of the server at the other end of the trunks 3 (pjsip) and 4 (IAX2). Trunk 1 is the carrier. */
   readonly sister?: string
+  /** The address of a further server, at the other end of trunk 2 (pjsip). */
+  readonly branch?: string
   /** Outbound routes that dial, with the numbers of their trunks: `{ _2XX: [3, 1] }`. */
   readonly routes?: Readonly<Record<string, readonly number[]>>
   /** The trunk that a route has as its destination on congestion: `{ _2XX: 1 }`. */
   readonly congested?: Readonly<Record<string, number>>
+  /** The extensions that are in a ring group. */
+  readonly grouped?: readonly number[]
   /** The setting "Use bad-number Context". */
   readonly hasBadNumber?: boolean
 }
@@ -89,6 +93,13 @@ const customFiles = [
   'queues_post_custom.conf',
 ]
 
+/** A member of a ring group has an extension of its own for pickup, which also takes the calls of the group. */
+const groupPickup = (extension: number): string => `exten => **${extension},1,Set(AMPUSER=\${CALLERID(num)})
+ same => n,Set(PICKUP_EXTEN=\${AMPUSER})
+ same => n,Pickup(${extension}&${extension}@PICKUPMARK&600@from-internal)
+ same => n,Hangup()
+`
+
 /** What "Apply Config" writes anew. */
 export function generatedFiles(options: FreepbxOptions): Record<string, string> {
   const {
@@ -98,8 +109,10 @@ export function generatedFiles(options: FreepbxOptions): Record<string, string> 
     phones = [],
     devices = {},
     sister = '192.0.2.1',
+    branch,
     routes = {},
     congested = {},
+    grouped = [],
     hasBadNumber = true,
   } = options
   const each = (text: (extension: number) => string): string => extensions.map(text).join('')
@@ -107,8 +120,10 @@ export function generatedFiles(options: FreepbxOptions): Record<string, string> 
   const dialString = (extension: number): string => [extension, ...(devices[extension] ?? [])].map((device) => `PJSIP/${device}`).join('&')
   const endpoint = (name: string | number, uri: string): string =>
     `[${name}]\ntype=endpoint\naors=${name}\ncontext=from-internal\nallow=ulaw\ndirect_media=no\n[${name}]\ntype=aor\ncontact=${uri}\n`
+  const trunk = (name: string, host: string): string =>
+    `${endpoint(name, `sip:${host}`)}[${name}]\ntype=identify\nendpoint=${name}\nmatch=${host}\n`
   const outbound = ([pattern, trunks]: readonly [string, readonly number[]]): string =>
-    `exten => ${pattern},1,NoOp()\n${trunks.map((trunk) => ` same => n,Gosub(dialout-trunk,s,1(${trunk},\${EXTEN}))\n`).join('')} same => n,${pattern in congested ? `Goto(ext-trunk,${congested[pattern]},1)` : 'Congestion(1)'}\n`
+    `exten => ${pattern},1,NoOp()\n${trunks.map((trunk) => ` same => n,Gosub(dialout-trunk,\${EXTEN},1(${trunk},\${EXTEN}))\n`).join('')} same => n,${pattern in congested ? `Goto(ext-trunk,${congested[pattern]},1)` : 'Congestion(1)'}\n`
   return {
     'modules.conf': '[modules]\nautoload=yes\nnoload=app_voicemail.so\nnoload=chan_sip.so\n',
 
@@ -162,11 +177,7 @@ contact=${contact(49)}
 ${Object.values(devices)
   .flat()
   .map((device) => endpoint(device, contact(device)))
-  .join('')}${endpoint('sister', `sip:${sister}`)}[sister]
-type=identify
-endpoint=sister
-match=${sister}
-#include pjsip.endpoint_custom.conf
+  .join('')}${trunk('sister', sister)}${branch === undefined ? '' : trunk('branch', branch)}#include pjsip.endpoint_custom.conf
 `,
 
     'iax.conf': `[general]\nallow=ulaw\n[sister]\ntype=friend\nusername=sister\nsecret=sister\nhost=${sister}\ncontext=from-internal\n`,
@@ -191,7 +202,7 @@ exten => _X.,1,Answer()
     'extensions_additional.conf': `[globals]
 OUT_1=PJSIP
 OUT_1_SUFFIX=@carrier
-OUT_3=PJSIP
+${branch === undefined ? '' : 'OUT_2=PJSIP\nOUT_2_SUFFIX=@branch\n'}OUT_3=PJSIP
 OUT_3_SUFFIX=@sister
 OUT_4=IAX2/sister
 
@@ -213,7 +224,7 @@ exten => _**.,1,Set(AMPUSER=\${CALLERID(num)})
  same => n,Set(PICKUP_EXTEN=\${AMPUSER})
  same => n,Pickup(\${EXTEN:2}&\${EXTEN:2}@PICKUPMARK)
  same => n,Hangup()
-
+${grouped.map(groupPickup).join('')}
 [app-dialvm]
 include => app-dialvm-custom
 ${each((extension) => `exten => *98${extension},1,Answer()\n same => n,Wait(5)\n`)}
@@ -227,8 +238,9 @@ exten => *46,1,Set(member=Local/\${CALLERID(num)}@from-queue/n)
  same => n,Set(QUEUE_MEMBER(400,paused,\${member})=$[!\${QUEUE_MEMBER(400,paused,\${member})}])
  same => n,Hangup()
 
+; As with the macro of FreePBX, the channel of the trunk has the dialled number as its extension.
 [dialout-trunk]
-exten => s,1,GotoIf($["\${OUTDISABLE_\${ARG1}}" = "on"]?next)
+exten => _X.,1,GotoIf($["\${OUTDISABLE_\${ARG1}}" = "on"]?next)
  same => n,Dial(\${OUT_\${ARG1}}/\${OUTPREFIX_\${ARG1}}\${ARG2}\${OUT_\${ARG1}_SUFFIX},300)
  same => n(next),Return()
 

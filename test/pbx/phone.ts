@@ -28,6 +28,8 @@ export class Phone {
   readonly #ringing = new Map<string, string>()
   /** The dialled number of each call that came in, by Call-ID. */
   readonly #calls = new Map<string, string>()
+  /** The response that answered its last call. */
+  #answer = ''
 
   private constructor(number: number, send: (message: string) => void) {
     this.#number = number
@@ -60,7 +62,18 @@ export class Phone {
     const via = status < 300 ? `${headerOf(invite, 'Via')}ack` : headerOf(invite, 'Via')
     const same = ['From', 'To', 'Call-ID'].map((name) => `${name}: ${headerOf(response, name)}`)
     this.#write([`ACK ${invite.split(' ')[1]} SIP/2.0`, `Via: ${via}`, ...same, 'CSeq: 1 ACK'])
+    if (status < 300) this.#answer = response
     return status
+  }
+
+  /** Transfers the other party of its last call to a number, without announcing it. */
+  async transfer(number: string): Promise<void> {
+    const via = `Via: SIP/2.0/UDP ${host}:${portOf(this.#number)};branch=z9hG4bK${randomUUID()}`
+    const dialog = ['From', 'To', 'Call-ID'].map((name) => `${name}: ${headerOf(this.#answer, name)}`)
+    const target = [`Contact: <${contactOf(this.#number)}>`, `Refer-To: <sip:${number}@127.0.0.1>`]
+    this.#write(['REFER sip:127.0.0.1 SIP/2.0', via, ...dialog, 'CSeq: 2 REFER', ...target])
+    const id = headerOf(this.#answer, 'Call-ID')
+    await until(() => this.#received.some((message) => message.startsWith('SIP/2.0 202') && message.includes(id)))
   }
 
   /** Puts a number on a key. The result tells what its lamp shows: `terminated` (dark), `early` (blinks) or `confirmed` (lit). */
