@@ -91,6 +91,10 @@ export class Bridge {
   readonly #mailboxes: Mailboxes
   readonly #switches: Switches
   readonly #problems = new Map<Problem, string>()
+  /** The problems whose beginning is in the log. */
+  readonly #logged = new Set<string>()
+  /** The endings of the journals that cannot be written. */
+  readonly #failingJournals = new Set<string>()
   /** The entity ID of Asterisk, known from its first report. */
   #entity: EntityId | undefined
   /** The one that the node has without Asterisk. */
@@ -118,9 +122,8 @@ export class Bridge {
       heard: () => this.#heard(),
       serve: (request) => this.#serve(request),
     }))
-    const failed = (error: Error | undefined): void =>
-      this.#setProblem('journal', error && `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`)
-    const journal = (ending: string): Journal => new Journal({ path: this.#path(ending), files, failed })
+    const journal = (ending: string): Journal =>
+      new Journal({ path: this.#path(ending), files, failed: (error) => this.#noteJournal(ending, error) })
     this.#journals = {
       told: journal(''),
       steered: journal('.steered'),
@@ -425,11 +428,32 @@ export class Bridge {
     return [...new Set(problems.map(([, sentence]) => sentence))]
   }
 
-  /** Logs a problem when it begins. */
+  /** All journals share a disk. So they have one problem, from the first failure until all are written again. */
+  #noteJournal(ending: string, error: Error | undefined): void {
+    if (error === undefined) this.#failingJournals.delete(ending)
+    else this.#failingJournals.add(ending)
+
+    if (this.#failingJournals.size === 0) this.#setProblem('journal', undefined)
+    else if (error !== undefined && !this.#problems.has('journal')) {
+      this.#setProblem('journal', `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`)
+    }
+  }
+
+  /** Logs a problem when it begins and when it ends. */
   #setProblem(problem: Problem, sentence: string | undefined): void {
-    if (sentence === undefined) return void this.#problems.delete(problem)
-    const isNew = ![...this.#problems.values()].includes(sentence)
-    this.#problems.set(problem, sentence)
-    if (isNew && this.#sentences.includes(sentence)) this.#options.log.warn(`asterisk: ${sentence}`)
+    const { log } = this.#options
+    const before = this.#problems.get(problem)
+    if (sentence === before) return
+    if (sentence === undefined) this.#problems.delete(problem)
+    else this.#problems.set(problem, sentence)
+
+    const present = this.#sentences
+    if (before !== undefined && !present.includes(before) && this.#logged.delete(before)) {
+      log.info(`asterisk: This is over: ${before}`)
+    }
+    if (sentence !== undefined && present.includes(sentence) && !this.#logged.has(sentence)) {
+      this.#logged.add(sentence)
+      log.warn(`asterisk: ${sentence}`)
+    }
   }
 }

@@ -33,7 +33,9 @@ export class Differences {
   note(key: string, sentence: string | undefined, compare: () => void): void {
     const ageMs = this.ageMs(key)
     this.#open.get(key)?.cancel()
-    const cancel = this.#clock.after(Math.min(Math.max(ageMs, pauseMs.least), pauseMs.most), compare)
+    // One comparison falls on the moment at which the difference becomes a problem.
+    const longestMs = ageMs < problemMs ? problemMs - ageMs : pauseMs.most
+    const cancel = this.#clock.after(Math.max(Math.min(ageMs, longestMs), pauseMs.least), compare)
     this.#open.set(key, { sinceMs: this.#clock.now() - ageMs, problem: ageMs >= problemMs ? sentence : undefined, cancel })
     if (ageMs >= problemMs) this.#report()
   }

@@ -19,6 +19,9 @@ export const retryMs = 5000
 /** When it refuses a state, it is stopping, or its configuration was removed. */
 const stoppingMs = 1000
 
+/** With a password, a probe is a publication only this often, because Asterisk writes each one into its security log. */
+const authenticatedProbeMs = 60_000
+
 /**
  * A filter in pjsip.conf can swallow the mark. The queue counts as empty when Asterisk has answered for this time, with few reports and no new
  * name. It is longer than the pause before Asterisk repeats a message (timer T2 of RFC 3261).
@@ -72,6 +75,7 @@ export class Link {
   #mark: Mark | undefined
   /** What waits for the next mark. */
   #unmarked: (() => void)[] = []
+  #probedAt = Number.NEGATIVE_INFINITY
   /** Whether the last mark returned, which proves that states flow both ways. */
   hasRoundTrip = false
   received = 0
@@ -153,6 +157,12 @@ export class Link {
   /** Asks for a sign of life. An Asterisk that was restarted with another configuration can still answer, and refuse states. */
   probe(): void {
     if (this.#state === 'refused' || this.#questions.isBusy) return
+    const { clock, credentials } = this.#options
+    if (credentials !== undefined && clock.now() < this.#probedAt + authenticatedProbeMs) {
+      return this.#questions.ping(() => this.#markNext())
+    }
+
+    this.#probedAt = clock.now()
     this.#questions.request(undefined, ({ status }) => (status >= 300 ? this.catchUp() : this.#markNext()))
   }
 

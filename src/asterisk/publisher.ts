@@ -164,6 +164,21 @@ export class Publication {
     })
   }
 
+  /** Asks only whether Asterisk runs. A CANCEL that matches no request gets 481, and is never authenticated (RFC 3261, 9.2 and 22.1). */
+  ping(done: () => void): void {
+    const { socket, uri } = this.#options
+    const headers: SipHeaders = [
+      ['from', this.#from],
+      ['to', `<${uri}>`],
+      ['call-id', randomUUID()],
+      ['cseq', '1 CANCEL'],
+    ]
+    this.#cancel = socket.request('CANCEL', uri, headers, '', () => {
+      this.#cancel = undefined
+      done()
+    })
+  }
+
   #headers(): SipHeaders {
     const { uri, event, credentials } = this.#options
     const headers: [string, string][] = [

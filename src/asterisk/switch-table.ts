@@ -66,10 +66,30 @@ exten => _X!,1,Set(mode=\${FILTER(A-Z,\${MESSAGE(body)})})
  same => n,Set(DB(${switches.night.key}\${FILTER(0-9,\${EXTEN})})=\${mode})
  same => n(end),Hangup()
 `
-  return [night, ...followedKinds(settings).map((kind) => userDialplan(kind, settings))].join('\n')
+  const kinds = followedKinds(settings)
+  if (kinds.length === 0) return night
+  return [night, ...kinds.map((kind) => userDialplan(kind, settings)), surveyDialplan(kinds, settings)].join('\n')
 }
 
-function userDialplan(kind: UserKind, { name, sipListen }: AsteriskSettings): string {
+/** One message reads the switches of so many users. */
+export const surveyedUsersMax = 40
+
+/** A loop would log some lines for each user, so one step reads all keys. */
+function surveyDialplan(kinds: readonly UserKind[], settings: AsteriskSettings): string {
+  const numbers = Array.from({ length: surveyedUsersMax }, (_, index) => `\${CUT(fields,/,${index + 2})}`)
+  const values = numbers.flatMap((number) => kinds.map((kind) => `\${DB(${switches[kind].key}${number})}`))
+  return `; The body is ID/NUMBER/NUMBER… The answer is ID, and for each number its ${kinds.join(' and ')}.
+exten => read,1,Set(fields=\${FILTER(0-9a-f/,\${MESSAGE(body)})})
+ same => n,Set(MESSAGE(body)=\${CUT(fields,/,1)}/${values.join('/')})
+${sendAnswer(settings)}`
+}
+
+/** The message still has the address that it came with, for which MessageSend would log a warning. */
+const sendAnswer = ({ name, sipListen }: AsteriskSettings): string => ` same => n,Set(MESSAGE(to)=)
+ same => n,MessageSend(pjsip:${name}/sip:${name}@${addressText(sipListen)})
+`
+
+function userDialplan(kind: UserKind, settings: AsteriskSettings): string {
   const { key, lamp, phoneLamp, on, off } = switches[kind]
   const [id, number, old, value, light] = [1, 2, 3, 4, 5].map((field) => `\${CUT(fields,/,${field})}`)
   const entry = `${key}${number}`
@@ -93,6 +113,5 @@ exten => ${kind},1,Set(fields=\${FILTER(${characters}/,\${MESSAGE(body)})})
  same => n(phone),Set(DEVICE_STATE(${phoneLamp}\${SHIFT(phones,&)})=\${state})
  same => n,GotoIf($["\${phones}" != ""]?phone)
  same => n(answer),Set(MESSAGE(body)=${id}/\${DB(${entry})})
- same => n,MessageSend(pjsip:${name}/sip:${name}@${addressText(sipListen)})
-`
+${sendAnswer(settings)}`
 }

@@ -5,19 +5,19 @@
  * Lamp and key change in either order, and each can change alone. So the node compares them until they agree, and reads all keys in turn. The key
  * decides, since calls follow it.
  */
-import { randomUUID } from 'node:crypto'
 import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
 import type { DeviceState } from '../model/device-state.ts'
 import { ClusterChannel } from './cluster-channel.ts'
+import { newMessageId, sendToDialplan } from './dialplan-message.ts'
 import { Differences } from './differences.ts'
 import type { Journal } from './journal.ts'
 import { retryMs, type Link } from './link.ts'
 import { Mirror } from './mirror.ts'
 import { judge, timeOf, type LinkState, type Report } from './report.ts'
-import { addressText, type AsteriskSettings } from './settings.ts'
+import type { AsteriskSettings } from './settings.ts'
 import type { SipSocket } from './sip-socket.ts'
-import { authorize, headerOf, type SipHeaders } from './sip.ts'
+import { Survey } from './survey.ts'
 import { followedKinds, isSwitchValue, numberIn, switches, type SwitchKind, type UserKind } from './switch-table.ts'
 
 /** A new target of a forwarding leaves its lamp as it is, and newer Asterisks do not report that. So targets are read this often. */
@@ -57,7 +57,6 @@ interface Task {
 
 /** The message that is on its way. There is one at a time, because the dialplan can run them in another order than they were sent. */
 interface Question {
-  /** Only Asterisk learns it, so no other program can answer. */
   readonly id: string
   readonly key: string
   readonly task: Task
@@ -73,6 +72,7 @@ export class Switches {
   /** Whether the own lamp of a user's key is on. */
   readonly #lamps = new Map<string, boolean>()
   readonly #differences: Differences
+  readonly #survey: Survey
   readonly #tasks = new Map<string, Task>()
   /** The modes of the night switches that all servers share. */
   readonly #modes = new Map<string, string>()
@@ -89,6 +89,7 @@ export class Switches {
     this.#cluster = new ClusterChannel(node, 'shared_db', log)
     this.#mirror = new Mirror(switched)
     this.#differences = new Differences(options.clock, (sentence) => options.setProblem('difference', sentence))
+    this.#survey = new Survey({ ...options, onKey: (key, value) => this.#surveyed(key, value) })
     // Every member of the cluster can write a target, and without a key everyone on the network can be a member.
     this.#kinds = followedKinds(settings).filter((kind) => kind !== 'forwarding' || node.keyed)
   }
@@ -126,6 +127,7 @@ export class Switches {
 
   stop(): void {
     this.#listening.abort()
+    this.#survey.stop()
     this.#differences.endAll()
     this.#endQuestion()
   }
@@ -183,11 +185,22 @@ export class Switches {
     const keys = [...new Set([...this.#mirror.keys(), ...this.#lamps.keys()])]
     const from = this.#swept < keys.length ? this.#swept : 0
     this.#swept = from + sweepKeys
-    for (const [index, key] of keys.entries()) {
-      const { held } = this.#mirror.get(key)
-      const hasTarget = key.startsWith(switches.forwarding.key) && Boolean(held)
-      if (hasTarget || (index >= from && index < this.#swept)) this.#compare(key, held === undefined ? 'catching up' : 'in step')
-    }
+    const due = keys.filter((key, index) => {
+      const hasTarget = key.startsWith(switches.forwarding.key) && Boolean(this.#mirror.get(key).held)
+      return hasTarget || (index >= from && index < this.#swept)
+    })
+    this.#survey.read([...new Set(due.flatMap((key) => this.#switchOf(key)?.number ?? []))])
+  }
+
+  /** A survey only shows which keys need a comparison, since a write can overtake its answer. */
+  #surveyed(key: string, value: string | undefined): void {
+    const { held } = this.#mirror.get(key)
+    const isUnused = held === undefined && !value && !this.#lamps.has(key)
+    if (isUnused || this.#options.link.state !== 'in step') return
+
+    if (held === undefined) this.#compare(key, 'catching up')
+    else if (value !== held) this.#compare(key, 'in step')
+    else this.#clusterChanged(key)
   }
 
   /** The value that Asterisk must have. Undefined if the cluster has none, or one that is no value of a switch. */
@@ -237,7 +250,7 @@ export class Switches {
     const { held } = this.#mirror.get(key)
     // A key that was never read is read first.
     const value = held === undefined ? '' : (this.#wanted(key) ?? held)
-    const question: Question = { id: randomUUID().replaceAll('-', ''), key, task, writes: value !== (held ?? ''), cancel: [] }
+    const question: Question = { id: newMessageId(), key, task, writes: value !== (held ?? ''), cancel: [] }
     this.#question = question
     question.cancel.push(clock.after(retryMs, () => this.#retry(question)))
     if (question.writes) this.#mirror.tell(key, value)
@@ -248,25 +261,11 @@ export class Switches {
     this.#send(question, task.kind, [question.id, task.number, held ?? '', value, ...light].join('/'))
   }
 
-  #send(question: Question, extension: string, body: string, challenge?: string): void {
-    const { socket, settings } = this.#options
-    const uri = `sip:${extension}@${addressText(settings.asterisk)}`
-    const answer =
-      challenge === undefined ? undefined : settings.credentials && authorize(challenge, 1, 'MESSAGE', uri, settings.credentials)
-    const headers: SipHeaders = [
-      ['from', `<sip:${settings.name}@${addressText(settings.sipListen)}>;tag=${randomUUID()}`],
-      ['to', `<${uri}>`],
-      ['call-id', randomUUID()],
-      ['cseq', '1 MESSAGE'],
-      ['content-type', 'text/plain'],
-      ...(answer === undefined ? [] : [['authorization', answer] as const]),
-    ]
-    const cancel = socket.request('MESSAGE', uri, headers, body, (response) => {
-      const asked = headerOf(response, 'www-authenticate')
-      if (response.status === 401 && challenge === undefined && asked !== undefined) return this.#send(question, extension, body, asked)
-      if (question.task.kind !== 'night') return response.status >= 300 ? this.#complain() : undefined
-      if (response.status >= 300) this.#nightRefused(question)
-      else this.#differences.end(question.key)
+  #send(question: Question, extension: string, body: string): void {
+    const cancel = sendToDialplan(this.#options, { extension, body }, (isAccepted) => {
+      if (question.task.kind !== 'night') return isAccepted ? undefined : this.#complain()
+      if (isAccepted) this.#differences.end(question.key)
+      else this.#nightRefused(question)
       this.#endQuestion()
       this.#askNext()
     })
@@ -283,6 +282,7 @@ export class Switches {
 
   /** The dialplan sent a message. */
   answered(body: string): void {
+    this.#survey.answered(body)
     const question = this.#question
     if (question === undefined || !body.startsWith(`${question.id}/`)) return
     const { key, task } = question

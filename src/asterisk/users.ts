@@ -27,7 +27,8 @@ export function followUsers(node: Node, users: ReadonlyMap<string, readonly stri
   function publish(device: string, state: DeviceState | undefined): void {
     if (state === node.own('device_state', device)) return
     const written = state === undefined ? node.unset('device_state', device) : node.set('device_state', device, state)
-    written.catch((error: Error) => log.warn(`asterisk: ${error.message}`))
+    // The node itself has alarms for a full cluster and a full disk.
+    written.catch((error: Error) => log.debug(`asterisk: ${error.message}`))
   }
 
   node.addEventListener('entry', ({ detail: { channel, key, entity } }) => {

@@ -187,3 +187,46 @@ test('without a cluster key forwardings are not shared, and the node says so', a
   expect([...b.asterisk.database]).toEqual([['DND/104', 'YES']])
   expect(a.bridge!.status().problems).toEqual([expect.stringContaining('need a cluster key')])
 })
+
+test('with a password, an idle node sends Asterisk few requests that it must authenticate, and still notices its crash', async () => {
+  const [cluster, a, b] = await start({ credentials: { username: 'node', password: 'secret' } })
+  a.asterisk.set('PJSIP/100', 'INUSE')
+  await cluster.pass(1000)
+  a.asterisk.requests.length = 0
+  await cluster.pass(120_000)
+  expect(a.asterisk.requests.filter((method) => method !== 'CANCEL').length).toBeLessThanOrEqual(2)
+
+  a.asterisk.kill()
+  await cluster.pass(5000)
+  expect(b.asterisk.hint('PJSIP/100')).toBe('UNAVAILABLE')
+})
+
+test.each([
+  ['today', false],
+  ['an earlier release', true],
+])('a key that changes without its lamp is found with the dialplan of %s', async (_, hasOldDialplan) => {
+  const [cluster, a, b] = await start({ follow: ['dnd'] })
+  a.asterisk.hasOldDialplan = hasOldDialplan
+  for (let user = 100; user < 140; user++) a.asterisk.setLamp('dnd', String(user), false)
+  await cluster.pass(30_000)
+  a.asterisk.setKey('dnd', '139', 'YES')
+  await cluster.pass(21_000)
+  expect(b.asterisk.database.get('DND/139')).toBe('YES')
+})
+
+test('a full disk is logged when it begins and when it ends', async () => {
+  const [cluster, a, b] = await start()
+  b.asterisk.setMailbox('100@default', 1)
+  await cluster.pass(1000)
+  b.isDiskFull = true
+  for (let change = 0; change < 100; change++) {
+    a.asterisk.set(`PJSIP/${change}`, 'INUSE')
+    b.asterisk.setMailbox('100@default', change)
+    await cluster.pass(100)
+  }
+  b.isDiskFull = false
+  await cluster.pass(10_000)
+
+  expect(b.warnings).toEqual([expect.stringContaining('After a crash of this node, lamps may stay on')])
+  expect(b.infos.filter((line) => line.includes('This is over: After a crash'))).toHaveLength(1)
+})

@@ -59,6 +59,8 @@ export class ScriptedAsterisk {
   readonly mailboxes = new Map<string, Counts & { readonly eid: string }>()
   /** All states and mailboxes that it was told, in order, as text. The marks of the node are left out, since no phone shows them. */
   readonly heard: string[] = []
+  /** The method of each request. With a password, all but CANCEL are a line in the security log. */
+  readonly requests: string[] = []
   /** How often it was asked for all states of each package. */
   readonly refreshes = { 'asterisk-devicestate': 0, 'asterisk-mwi': 0 }
   /** Answers each PUBLISH with this status, and reports nothing when it starts, as an Asterisk without the configuration does. */
@@ -67,6 +69,8 @@ export class ScriptedAsterisk {
   filter = /./
   /** Whether the setup has run with the setting `follow`. */
   follows = true
+  /** The switches of this setting. */
+  followed: readonly (keyof typeof families)[] = []
   /** The dialplan of release 0.4.1 knows the night switches up to 9, and sets lamps only when it writes their key. */
   hasOldDialplan = false
   /** A database that another program has locked loses each write. */
@@ -305,8 +309,15 @@ export class ScriptedAsterisk {
     if (known !== undefined) return this.#send(known)
     const body = text.slice(text.indexOf('\r\n\r\n') + 4)
     const [, method, extension = ''] = /^(\w+) sip:([^@]*)/.exec(text) ?? []
+    this.requests.push(method!)
     const [status, etag] =
-      this.status !== undefined ? [this.status] : method === 'PUBLISH' ? this.#accept(body, header) : [this.#dial(extension, body)]
+      method === 'CANCEL'
+        ? [481]
+        : this.status !== undefined
+          ? [this.status]
+          : method === 'PUBLISH'
+            ? this.#accept(body, header)
+            : [this.#dial(extension, body)]
     const copied = ['Via', 'From', 'To', 'Call-ID', 'CSeq'].map((name) => `${name}: ${header(name)}\r\n`).join('')
     const tag = etag === undefined ? '' : `SIP-ETag: ${etag}\r\n`
     const answer = `SIP/2.0 ${status} Scripted\r\n${copied}${tag}Content-Length:  0\r\n\r\n`
@@ -333,6 +344,10 @@ export class ScriptedAsterisk {
       if (old !== value && old === read()) this.setSwitch(extension, number, value)
       else if (light === 'light' && !this.hasOldDialplan) this.setLamp(extension, number, read() !== '')
       this.#send(this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', `${id}/${read()}`))
+    } else if (this.follows && extension === 'read' && !this.hasOldDialplan) {
+      const [id, ...numbers] = body.split('/')
+      const values = numbers.flatMap((number) => this.followed.map((kind) => this.database.get(`${families[kind][0]}/${number}`) ?? ''))
+      this.#send(this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', [id, ...values].join('/')))
     } else return 404
     return 202
   }

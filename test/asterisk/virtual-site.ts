@@ -2,6 +2,7 @@
 import { Bridge } from '../../src/asterisk/bridge.ts'
 import type { Files, Udp } from '../../src/asterisk/machine.ts'
 import type { Address, AsteriskSettings } from '../../src/asterisk/settings.ts'
+import { followedKinds } from '../../src/asterisk/switch-table.ts'
 import { silentLog, type Clock } from '../../src/cluster/environment.ts'
 import type { Node } from '../../src/cluster/node.ts'
 import type { VirtualServer } from '../../src/testing/virtual-cluster.ts'
@@ -13,6 +14,9 @@ export class VirtualSite {
   readonly server: VirtualServer
   readonly asterisk: ScriptedAsterisk
   readonly warnings: string[] = []
+  readonly infos: string[] = []
+  /** A full disk refuses new files, and has some room in the last block of the others. */
+  isDiskFull = false
   /** Undefined while the node does not run. */
   bridge: Bridge | undefined
   readonly #settings: AsteriskSettings
@@ -35,6 +39,7 @@ export class VirtualSite {
     }
     const machine = { port: ports.asterisk, udp: this.#udp({ isAlive: true }), clock: server.cluster.clock }
     this.asterisk = new ScriptedAsterisk(server.options.entityId!, ports.node, { ...machine, ...options })
+    this.asterisk.followed = followedKinds(this.#settings)
   }
 
   get node(): Node {
@@ -54,7 +59,7 @@ export class VirtualSite {
         clock: this.#clock(process),
         udp: this.#udp(process),
         files: this.#files(process),
-        log: { ...silentLog, warn: (text) => this.warnings.push(text) },
+        log: { ...silentLog, warn: (text) => this.warnings.push(text), info: (text) => this.infos.push(text) },
       })
     })
     onStart?.(this.node)
@@ -112,10 +117,15 @@ export class VirtualSite {
 
   #files(process: { isAlive: boolean }): Files {
     const texts = this.#texts
+    const blocksOf = (length: number): number => Math.ceil(length / 4096)
+    const write = (path: string, text: string, keptLength: number): void => {
+      if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength)) throw new Error(`ENOSPC: no space left on device, ${path}`)
+      if (process.isAlive) texts.set(path, text)
+    }
     return {
       read: async (path) => texts.get(path),
-      append: async (path, text) => void (process.isAlive && texts.set(path, (texts.get(path) ?? '') + text)),
-      replace: async (path, text) => void (process.isAlive && texts.set(path, text)),
+      append: async (path, text) => write(path, (texts.get(path) ?? '') + text, texts.get(path)?.length ?? 0),
+      replace: async (path, text) => write(path, text, 0),
       remove: async (path) => void texts.delete(path),
     }
   }

@@ -107,7 +107,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
 `
   const numbers = [100, 101, 102, 104]
   const kindWith = (sister: string): Kind => {
-    const kind = freepbx({ extensions: numbers, phones: numbers, sister })
+    const kind = freepbx({ extensions: numbers, phones: numbers, sister, grouped: [104] })
     return { ...kind, files: { ...kind.files, 'extensions_custom.conf': features } }
   }
   let [a, b] = [] as unknown as [PbxServer, PbxServer]
@@ -192,6 +192,13 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await follows()
   })
 
+  test('check and the status ask a server with the dialplan of 0.5.0 to run the setup again', async () => {
+    await b.run(`node /srv${(await bundleRevision('999e915')).slice(root.length)} asterisk setup --yes`)
+    for (const command of ['check', 'asterisk status']) expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
+    await b.run('lampfield asterisk setup --yes')
+    expect(await b.run('lampfield asterisk status')).not.toContain('problem')
+  })
+
   test('do not disturb that is set on one server is cleared on the other, also on the keys of a second phone', async () => {
     await leadsTo(104)
     await phone(a, 104).dial('*78')
@@ -248,6 +255,46 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     expect(await phone(b, 100).dial('**102')).toBeGreaterThan(400)
     // The phone, and one call over each of the two trunks.
     expect(b.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel')).toHaveLength(3)
+  })
+
+  test('** answers a call of the other server for a member of a ring group', async () => {
+    await hangUpAll([a, b], phones.get(b)!)
+    const dialled = phone(a, 100).dial('104')
+    await lamps('PJSIP/104', 'RINGING')
+    expect(await phone(b, 102).dial('**104')).toBe(200)
+    expect(await dialled).toBe(200)
+    await hangUpAll([a, b], phones.get(a)!)
+  })
+
+  test('check offers no command against the states of a user who is registered only at the other server', async () => {
+    await b.run('lampfield set PJSIP/107 NOT_INUSE; lampfield mwi set 107@default 0')
+    await a.run('lampfield set Custom:DEVDND107 BUSY; lampfield mwi set 107@default 1')
+    await lamps('PJSIP/107', 'NOT_INUSE')
+    expect(await a.run('lampfield check || true')).not.toContain('run there')
+  })
+
+  test('an idle node with 40 users causes no warning in Asterisk, and few lines in its logs', async () => {
+    for (let user = 400; user < 440; user++) await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
+    await a.console('logger add channel idle.log warning,error,verbose(3)')
+    await a.console('logger add channel idle-security.log security')
+    await a.console('core set verbose 3')
+    await pass(5000)
+    const logs = '/var/log/asterisk/idle.log /var/log/asterisk/idle-security.log'
+    await a.run(`truncate -s 0 ${logs}`)
+    await pass(30_000)
+
+    const [log = '', security = ''] = await Promise.all(logs.split(' ').map((file) => a.run(`cat ${file}`)))
+    const megabytesADay = (text: string): number => (text.length * 2880) / 1e6
+    process.stderr.write(`MB a day: ${megabytesADay(log)} at verbose 3, ${megabytesADay(security)} of security\n`)
+    expect(log).not.toMatch(/WARNING|ERROR/)
+    expect(megabytesADay(log)).toBeGreaterThan(0)
+    expect(megabytesADay(log)).toBeLessThan(19)
+    // One read every 10 s and a probe each minute, each with its challenge.
+    expect(security.split('\n').length).toBeLessThanOrEqual(11)
+
+    // The reads still notice a key that changes without its lamp.
+    await a.console('database put DND 439 YES')
+    await expect.poll(() => b.console('database show DND')).toContain('/DND/439')
   })
 
   test('neither a command nor a message without the password sets a forwarding', async () => {
