@@ -2,7 +2,7 @@
 import type { createNode } from 'lampfield'
 import { bundleRevision } from '../bundle.ts'
 
-export const revisions = { '0.2': '0348c29', '0.3': 'c085828', '0.4': 'a9c76c5' } as const
+export const revisions = { '0.2': '0348c29', '0.3': 'c085828', '0.4': 'a9c76c5', '0.5': '999e915' } as const
 export type Release = keyof typeof revisions
 
 /** Give it to a virtual server as `release`. */

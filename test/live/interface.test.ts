@@ -1,5 +1,5 @@
 /**
- * Whatever the programs and the libraries of c085828 (release 0.3.2) and a9c76c5 (release 0.4.1) offer, those of today offer too. `../promises` holds
+ * Whatever the programs and the libraries of c085828 (release 0.3.2), a9c76c5 (0.4.1) and 999e915 (0.5.0) offer, those of today offer too. `../promises` holds
  * what each thing does.
  */
 import { execFile, spawn } from 'node:child_process'
@@ -11,7 +11,7 @@ import { freePort, makeDirectory } from '../machine.ts'
 import { until } from '../wait.ts'
 
 const directory = makeDirectory()
-const releases = [await bundleRevision('c085828'), await bundleRevision('a9c76c5')]
+const releases = [await bundleRevision('c085828'), await bundleRevision('a9c76c5'), await bundleRevision('999e915')]
 const programs = [await bundle('src/cli/main.ts'), ...releases]
 
 const output = async (program: string, ...args: readonly string[]): Promise<string> =>

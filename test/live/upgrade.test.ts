@@ -21,6 +21,7 @@ const today = await bundle('src/cli/main.ts')
 const release02 = await bundleRevision('0348c29')
 const release03 = await bundleRevision('c085828')
 const release04 = await bundleRevision('a9c76c5')
+const release05 = await bundleRevision('999e915')
 
 /** A host with a data directory. Any release of the program can run there. */
 class Host {
@@ -67,6 +68,8 @@ test.for([
   ['a server of today joins the release 0.3', today, release03],
   ['the release 0.4 joins a server of today', release04, today],
   ['a server of today joins the release 0.4', today, release04],
+  ['the release 0.5 joins a server of today', release05, today],
+  ['a server of today joins the release 0.5', today, release05],
 ] as const)('%s: each has the states of the other, and sees its death', { timeout: 120_000 }, async ([, joining, waiting], t) => {
   const { hosts } = new Lan(t, 2)
   const key = join(directory, `${hosts[0]}.key`)
@@ -140,6 +143,7 @@ test.for([
   ['0.2', release02],
   ['0.3', release03],
   ['0.4', release04],
+  ['0.5', release05],
 ] as const)(
   'three servers of %s are upgraded one after the other while states change, and no lamp is wrong for longer',
   async ([, release], t) => {
@@ -210,31 +214,37 @@ test.for(['0348c29', 'c085828'])('a node of %s is not disturbed by shared texts,
   expect(await old.client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }, { verdict: 'agrees' }], alarms: [] })
 })
 
-test('the release 0.4 and a server of today share texts, their deletion and their expiry, and keep them over the upgrade', async (t) => {
-  const [old, upgraded] = new Lan(t, 2).hosts.map((host) => new Host(t, host)) as [Host, Host]
-  const bothShow = async (...keys: readonly string[]): Promise<void> => {
-    for (const { client } of [old, upgraded]) {
-      await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)
-      await expect.poll(() => client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
+test.for([
+  ['0.4', release04],
+  ['0.5', release05],
+] as const)(
+  'the release %s and a server of today share texts, their deletion and their expiry, and keep them over the upgrade',
+  async ([, release], t) => {
+    const [old, upgraded] = new Lan(t, 2).hosts.map((host) => new Host(t, host)) as [Host, Host]
+    const bothShow = async (...keys: readonly string[]): Promise<void> => {
+      for (const { client } of [old, upgraded]) {
+        await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)
+        await expect.poll(() => client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
+      }
     }
-  }
-  await Promise.all([old.start(release04), upgraded.start(today)])
-  for (const key of ['old/1', 'old/2']) await old.client.putValue(key, 'x')
-  await upgraded.client.importValues(['new/1', 'new/2'].map((key) => ({ key, value: 'x' })))
-  await old.client.putValue('old/brief', 'x', 600_000)
-  await upgraded.client.putValue('new/brief', 'x', 600_000)
-  await bothShow('new/1', 'new/2', 'new/brief', 'old/1', 'old/2', 'old/brief')
-  await old.client.deleteValue('new/2')
-  await upgraded.client.deleteValue('old/2')
-  await old.client.putValue('old/brief', 'x', 500)
-  await upgraded.client.putValue('new/brief', 'x', 500)
-  await bothShow('new/1', 'old/1')
-  await old.stop('SIGUSR2')
-  await old.start(today)
-  await bothShow('new/1', 'old/1')
-})
+    await Promise.all([old.start(release), upgraded.start(today)])
+    for (const key of ['old/1', 'old/2']) await old.client.putValue(key, 'x')
+    await upgraded.client.importValues(['new/1', 'new/2'].map((key) => ({ key, value: 'x' })))
+    await old.client.putValue('old/brief', 'x', 600_000)
+    await upgraded.client.putValue('new/brief', 'x', 600_000)
+    await bothShow('new/1', 'new/2', 'new/brief', 'old/1', 'old/2', 'old/brief')
+    await old.client.deleteValue('new/2')
+    await upgraded.client.deleteValue('old/2')
+    await old.client.putValue('old/brief', 'x', 500)
+    await upgraded.client.putValue('new/brief', 'x', 500)
+    await bothShow('new/1', 'old/1')
+    await old.stop('SIGUSR2')
+    await old.start(today)
+    await bothShow('new/1', 'old/1')
+  },
+)
 
-test.for(['0348c29', 'c085828', 'a9c76c5'])('a node of %s keeps no key that was withdrawn in a burst', async (revision) => {
+test.for(['0348c29', 'c085828', 'a9c76c5', '999e915'])('a node of %s keeps no key that was withdrawn in a burst', async (revision) => {
   const earlier = (await import(await bundleRevision(revision, 'index'))) as typeof import('../../src/index.ts')
   for (let seed = 1; seed <= 10; seed += 1) {
     const cluster = new VirtualCluster({ seed })

@@ -204,7 +204,7 @@ test.for(['server3', entityIdOf(3)])('forget %s removes its messages also after 
   }
 })
 
-test.for(['0.3', '0.4'] as const)('a node of %s shares values, deletions and expiries, and then rests', async (release) => {
+test.for(['0.3', '0.4', '0.5'] as const)('a node of %s shares values, deletions and expiries, and then rests', async (release) => {
   const [cluster, a, b, old] = await startThree({ channels: ['mwi'] })
   await old.stop()
   old.release = await libraryOf(release)
