@@ -101,12 +101,21 @@ export const queries: readonly Command[] = [
   }),
   {
     usage: 'forget <server>',
-    help: 'Removes a decommissioned server from the member lists of all servers. If it returns, it joins as before.',
+    help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If it returns, it joins as before.',
     examples: ['forget pbx3'],
     async run({ client, args: [server = ''], terminal }) {
-      if (await client.forget(server)) return true
-      terminal.stderr.write(`there is no server ${server}: "lampfield members" lists them\n`)
-      return false
+      // A node need not subscribe to mailboxes.
+      const mailboxes = async (): Promise<string[]> => (await client.mailboxes().catch(() => [])).map(({ name }) => name)
+      const before = await mailboxes()
+      if (!(await client.forget(server))) {
+        terminal.stderr.write(`there is no server ${server}: "lampfield members" lists them\n`)
+        return false
+      }
+
+      const after = new Set(await mailboxes())
+      const deleted = before.filter((name) => !after.has(name))
+      if (deleted.length > 0) terminal.stdout.write(`deleted its mailboxes on all servers: ${deleted.join(', ')}\n`)
+      return true
     },
   },
   query({
@@ -157,10 +166,13 @@ export const queries: readonly Command[] = [
   },
   {
     usage: 'unset <device>',
-    help: 'Withdraws the state that this server reports for a device. States of other servers stay.',
+    help: 'Withdraws the state that this server reports for a device. States of other servers stay, unless the device is under "latest": then its state is deleted on all servers.',
     examples: ['unset Custom:mystate'],
     async run({ client, args: [device = ''], terminal }) {
+      // Only a lasting value has an author. A node need not subscribe to devices.
+      const { setBy } = await client.explain('device_state', device).catch(() => ({ setBy: undefined }))
       if (!(await client.unsetDeviceState(device))) terminal.stderr.write(`this server does not report ${device}\n`)
+      else if (setBy !== undefined) terminal.stdout.write(`deleted ${device} on all servers\n`)
     },
   },
   query({
@@ -192,10 +204,12 @@ export const queries: readonly Command[] = [
   },
   {
     usage: 'mwi unset <mailbox>',
-    help: 'Withdraws what this server reports for a mailbox.',
+    help: 'Deletes the message counts of a mailbox on all servers, whichever server reported them.',
     examples: ['mwi unset 100@default'],
     async run({ client, args: [mailbox = ''], terminal }) {
-      if (!(await client.unsetMailbox(parseMailbox(mailbox)))) terminal.stderr.write(`this server does not report ${mailbox}\n`)
+      const name = parseMailbox(mailbox)
+      if (await client.unsetMailbox(name)) terminal.stdout.write(`deleted ${name} on all servers\n`)
+      else terminal.stderr.write(`no server reports ${name}\n`)
     },
   },
   query({

@@ -6,7 +6,8 @@ import { Bridge } from '../asterisk/bridge.ts'
 import { followUsers } from '../asterisk/users.ts'
 import { systemUdp } from '../asterisk/machine.ts'
 import { withNames } from '../asterisk/named-hosts.ts'
-import { hostOf } from '../cluster/network/address.ts'
+import { addressText } from '../asterisk/settings.ts'
+import { hostOf, portOf } from '../cluster/network/address.ts'
 import { pinoLog, systemClock, type Log, type LogLevel } from '../cluster/environment.ts'
 import { interfaceEntityId } from '../cluster/network/identity.ts'
 import { createNode, type Node } from '../cluster/node.ts'
@@ -148,12 +149,23 @@ class Service {
       if (!this.#logger.isLevelEnabled('debug')) return
       log.debug(`${key}: ${valueText(before)} -> ${valueText(after)}. ${node.explain(channel, key).rule}`)
     })
+    log.info(`this node listens on ${this.#ports().join(', ')}`)
     if (control.url !== undefined) log.info(`the page is at ${control.url}`)
     if (!node.keyed)
       log.warn(`cluster "${node.cluster}" is open: everyone on the network can join and write. Make a key with "lampfield invite"`)
     notifySystemd('READY=1')
     const beatMs = watchdogMs()
     if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1'), beatMs).unref()
+  }
+
+  /** All that a firewall must know, but for the page, which has a line of its own. */
+  #ports(): string[] {
+    const { general, asterisk } = this.#settings
+    const tcpPorts = [...new Set(this.#node.addresses().map(portOf))].sort((a, b) => a - b)
+    const ports = [`TCP port ${tcpPorts.join(' and ')} for other nodes`]
+    if (general.mdns) ports.push('UDP port 5353 for mDNS')
+    if (asterisk.mode !== 'off') ports.push(`UDP ${addressText(asterisk.sipListen)} for Asterisk`)
+    return ports
   }
 
   /** What the other servers show of this one. */

@@ -158,7 +158,7 @@ export class ControlClient {
     this.#ask<Mailbox>(`/mailboxes/${encodeURIComponent(name)}`).catch(ifNotFound(undefined))
   setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>
     this.#ask(`/mailboxes/${encodeURIComponent(name)}`, { method: 'PUT', query: { newMessages, oldMessages } })
-  /** False if this server had not set the mailbox. */
+  /** Deletes a mailbox on all servers. False if no server had set it. */
   unsetMailbox = (name: string): Promise<boolean> => this.#remove(`/mailboxes/${encodeURIComponent(name)}`)
 
   /**

@@ -218,7 +218,9 @@ export function deviceStateRoutes(app: App, { node }: Sources): void {
   )
   app.delete(
     '/deviceStates/*',
-    does('unsetDeviceState', 'Withdraws what this server reports for a device', { params }),
+    does('unsetDeviceState', 'Withdraws what this server reports for a device. Under `latest`, deletes its state on all servers', {
+      params,
+    }),
     async ({ params }, reply) => {
       const found = await Promise.all([...new Set([deviceName(params['*']), params['*']])].map((name) => node.unset('device_state', name)))
       if (found.includes(true)) return reply.code(204).send(null)
@@ -252,12 +254,12 @@ export function mailboxRoutes(app: App, { node }: Sources): void {
   })
   app.delete(
     '/mailboxes/*',
-    does('unsetMailbox', 'Withdraws what this server reports for a mailbox', { params }),
+    does('unsetMailbox', 'Deletes the message counts of a mailbox on all servers', { params }),
     async ({ params }, reply) => {
       // Earlier releases kept a mailbox without a context as it was written.
       const found = await Promise.all([...new Set([parseMailbox(params['*']), params['*']])].map((name) => node.unset('mwi', name)))
       if (found.includes(true)) return reply.code(204).send(null)
-      throw notFound(`this server does not report the mailbox ${params['*']}`)
+      throw notFound(`no server reports the mailbox ${params['*']}`)
     },
   )
 }

@@ -145,6 +145,7 @@ export const Explanation = shape('Explanation', {
   value: anything,
   entries: listOf(EntryView),
   rule: Type.String({ description: 'The rule that decided, as a sentence.' }),
+  setBy: Type.Optional(Type.String({ description: 'For a lasting value: the entity that set it.' })),
   expiresAt,
 })
 export type Explanation = Static<typeof Explanation>

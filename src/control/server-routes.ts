@@ -22,9 +22,14 @@ export function serverRoutes(app: App, { node }: Sources): void {
       return [...node.entries(channel, pattern, { server })].sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)))
     },
   )
-  const about204 = about('forgetServer', 'Removes a decommissioned server from the member lists of all nodes', Type.Null(), {
-    params: pathEnd('The name or entity ID of a server that is dead or has left'),
-  })
+  const about204 = about(
+    'forgetServer',
+    'Removes a decommissioned server from the member lists of all nodes, and deletes the mailboxes that only it reported',
+    Type.Null(),
+    {
+      params: pathEnd('The name or entity ID of a server that is dead or has left'),
+    },
+  )
   app.delete(`${apiRoot}/members/*`, about204, async ({ params: { '*': server } }) => {
     if (await node.forget(server)) return null
     throw notFound(`there is no server ${server}`)

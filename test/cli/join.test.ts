@@ -104,6 +104,21 @@ test.runIf(has('root')).each(['lampfield.conf', 'cluster.key'])(
   },
 )
 
+test.runIf(has('root')).each([
+  ['root', 0, 0, 0o700],
+  ['another user', 4001, 0, 0o701],
+  ['a user in its group', 4001, 4001, 0o710],
+])('join widens a private directory only as far as a node of %s needs, and says so', async (_, user, group, mode) => {
+  const { flags, folder, data } = server()
+  for (const each of [folder, data]) mkdirSync(each, { mode: 0o700 })
+  chownSync(folder, 0, group)
+  chownSync(data, user, user)
+
+  const { out } = await cli(['join', line, ...flags])
+  expect(statSync(folder).mode & 0o777).toBe(mode)
+  expect(out.includes(`Changed the mode of ${folder} from 700 to`)).toBe(mode !== 0o700)
+})
+
 test('the first invite makes the key, and its line brings name, key, addresses and reducers to another server', async (t) => {
   const [first, second] = [server('[general]\ncluster = office\n[reducers]\nlatest = Custom:night*, Custom:door\n'), server()]
   expect(await cli(['invite', ...first.flags])).toMatchObject({ code: 1, out: '' })

@@ -125,10 +125,10 @@ export function perform(change: FileChange, steps: Step[]): void {
   }
 }
 
-/** Lets all users reach the files of a directory that they have rights for. */
-export function makePassable(directory: string): void {
+/** Adds bits to the mode of a directory. */
+export function widenDirectory(directory: string, bits: number): void {
   const { path, users } = locate({ file: directory, after: '' })
-  inDirectory(join(path, 'any'), users, (_, descriptor) => fchmodSync(descriptor, fstatSync(descriptor).mode | 0o011))
+  inDirectory(join(path, 'any'), users, (_, descriptor) => fchmodSync(descriptor, fstatSync(descriptor).mode | bits))
 }
 
 /** The path without links, and the other users who have a say in where it leads. A link that is deleted is not followed. */
@@ -174,7 +174,8 @@ function makeDirectory(path: string, users: readonly number[], steps: Step[]): v
   makeDirectory(dirname(path), users, steps)
   inDirectory(path, users, (name) => mkdirSync(name))
   steps.push({ undo: () => inDirectory(path, [], (name) => rmdirSync(name)), commit: () => {} })
-  makePassable(path)
+  // Whatever the umask is, all users must reach the files that they have rights for.
+  widenDirectory(path, 0o011)
 }
 
 /** `like` is an open file whose attributes the new one gets, or its rights. */

@@ -7,7 +7,7 @@ import { invalid, LampfieldError } from '../../model/error.ts'
 import { clusterKeyText, readClusterKeys } from '../cluster-key.ts'
 import { readConf, type ConfEntry } from '../conf-file.ts'
 import { faultsError, readConfiguration } from '../configuration.ts'
-import { makePassable, type Rights } from '../files/disk.ts'
+import { widenDirectory, type Rights } from '../files/disk.ts'
 import { Draft, inUtf8 } from '../files/draft.ts'
 import type { Invitation } from './invitation.ts'
 
@@ -21,7 +21,8 @@ export function writeClusterConf(config: string, dataDirectory: string, invitati
   try {
     const before = draft.readText(config)
     const keptAs = hasOtherKeys(keyFile, keys) ? `.${Date.now()}.old` : undefined
-    const secret = { ...ownerOfNode(dataDirectory), mode: 0o600 }
+    const owner = ownerOfNode(dataDirectory)
+    const secret = { uid: owner.uid, gid: owner.gid, mode: 0o600 }
     draft.write(keyFile, clusterKeyText(keys), 'copy the cluster key from another server', { secret, keptAs })
     const text = withInvitation(before ?? '', invitation)
     const added = text.split('\n').filter((line) => line !== '' && !(before ?? '').split('\n').includes(line))
@@ -32,10 +33,11 @@ export function writeClusterConf(config: string, dataDirectory: string, invitati
     const { settings, faults } = readConfiguration({ config, keyFile }, {})
     if (faults.length > 0) throw invalid(`${faultsError({ faults }).message}\nnothing was changed`)
     if (settings.general.cluster !== cluster) throw invalid(`the name of the cluster cannot be written into ${config}: nothing was changed`)
-    if (before === undefined) makePassable(dirname(keyFile))
+    const widened = letPass(dirname(keyFile), owner)
     draft.commit()
     return [
       `Wrote ${keyFile} and ${config}.`,
+      ...widened,
       ...(keptAs === undefined ? [] : [`The earlier key is in ${realpathSync(keyFile)}${keptAs}.`]),
     ]
   } catch (cause) {
@@ -45,6 +47,20 @@ export function writeClusterConf(config: string, dataDirectory: string, invitati
     const remedy = code === 'EACCES' || code === 'EPERM' ? ': run this command as root' : ''
     throw new LampfieldError('data-directory-unusable', `${dirname(keyFile)} cannot be written (${message})${remedy}`, { cause })
   }
+}
+
+/** Lets the user of the node reach the files of a directory, with as few new rights as possible. Returns a sentence if it changed any. */
+function letPass(directory: string, user: Pick<Rights, 'uid' | 'gid'>): string[] {
+  const { uid, gid, mode } = statSync(directory)
+  if (user.uid <= 0 || user.uid === uid) return []
+
+  const furtherGroups = spawnSync('id', ['-G', String(user.uid)], { encoding: 'utf8' }).stdout.match(/\d+/g) ?? []
+  const bit = [user.gid, ...furtherGroups.map(Number)].includes(gid) ? 0o010 : 0o001
+  if ((mode & bit) !== 0) return []
+
+  widenDirectory(directory, bit)
+  const [before, after] = [mode, mode | bit].map((each) => (each & 0o777).toString(8))
+  return [`Changed the mode of ${directory} from ${before} to ${after}, so that the user of the node can reach its key.`]
 }
 
 function withInvitation(before: string, { cluster, peers, latest }: Invitation): string {

@@ -48,6 +48,8 @@ export function peerText(address: string): string {
 /** The IP address or the name in a multiaddress. */
 export const hostOf = (address: string): string => address.split('/')[2]!
 
+export const portOf = (address: string): number => Number(address.split('/')[4])
+
 export const isName = (address: string): boolean => /^\/dns[46]?\//.test(address)
 
 /** All addresses of a name: those of the family that the multiaddress names, or else the others. */
@@ -73,15 +75,22 @@ export function elsewhereFirst(addresses: readonly string[], own: readonly strin
   return addresses.toSorted((a, b) => Number(isHere(a)) - Number(isHere(b)))
 }
 
+interface ListenOptions {
+  readonly listen: readonly string[]
+  readonly dataDirectory?: string
+  readonly hasSecondPort?: boolean
+}
+
 /**
  * Where a node listens. Later choices are for the case that another program has a port of the earlier ones. Port 0 becomes a port that belongs to
  * the data directory, so that other nodes find this one again after a restart. Linux uses none of these ports for outgoing connections.
  */
-export function listenChoices(listen: readonly string[], dataDirectory?: string): string[][] {
+export function listenChoices({ listen, dataDirectory, hasSecondPort = false }: ListenOptions): string[][] {
   const keptPort = dataDirectory && 24_000 + (createHash('sha256').update(resolve(dataDirectory)).digest().readUInt32LE() % 8000)
   const everywhere = (...ports: readonly number[]): string[] => ports.flatMap((port) => [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`])
   if (!keptPort) return listen.length > 0 ? [[...listen]] : [everywhere(defaultPort), everywhere(0)]
   if (listen.length > 0) return [listen.map((address) => address.replace(/\/tcp\/0$/, `/tcp/${keptPort}`)), [...listen]]
+  const onePort = [everywhere(defaultPort), everywhere(keptPort), everywhere(0)]
   // Release 0.2 had only the port of the directory, and firewalls may let only that one through.
-  return [everywhere(defaultPort, keptPort), everywhere(defaultPort), everywhere(keptPort), everywhere(0)]
+  return hasSecondPort ? [everywhere(defaultPort, keptPort), ...onePort] : onePort
 }

@@ -113,7 +113,10 @@ class LevelStorage implements Storage {
   #level: Level | undefined
   /** Values that are not on disk yet. */
   #pending = new Map<string, unknown>()
-  #writing: Promise<void> | undefined
+  /** The newest batch, which ends after all others. */
+  #lastBatch: Promise<void> = Promise.resolve()
+  /** The batch that will take the pending values. Undefined once it has begun. */
+  #nextBatch: Promise<void> | undefined
   /** Whether its file FORMAT names this version. */
   #isLabelled: boolean
 
@@ -145,21 +148,25 @@ class LevelStorage implements Storage {
     }
   }
 
-  async write(name: string, value: unknown): Promise<void> {
+  /** LevelDB keeps no order among batches, so each one waits for the one before. Values that arrive meanwhile share the next. */
+  write(name: string, value: unknown): Promise<void> {
     this.#pending.set(name, value)
-    // Values that arrive during a write share the next one.
-    await this.#writing?.catch(() => {})
-    if (this.#pending.size > 0) this.#writing = this.#writePending()
-    await this.#writing
+    this.#nextBatch ??= this.#lastBatch.catch(() => {}).then(() => this.#writePending())
+    this.#lastBatch = this.#nextBatch
+    return this.#nextBatch
   }
 
   async close(): Promise<void> {
-    // A value that waits for the present write begins another one, which would open the store again.
-    for (let last; last !== this.#writing; await last?.catch(() => {})) last = this.#writing
+    // A value can arrive during the wait, and its batch would open the store again.
+    for (let awaited; awaited !== this.#lastBatch;) {
+      awaited = this.#lastBatch
+      await awaited.catch(() => {})
+    }
     await this.#release()
   }
 
   async #writePending(): Promise<void> {
+    this.#nextBatch = undefined
     const pending = this.#pending
     this.#pending = new Map()
     try {

@@ -2,10 +2,12 @@ import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statfsSync, unlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
-import { afterEach, beforeEach, expect, test } from 'vitest'
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { openLevelStorage } from '../../../src/cluster/storage/storage.ts'
 import { has } from '../../machine.ts'
+import { pass } from '../../wait.ts'
 
 let directory: string
 let nodes: Node[]
@@ -36,6 +38,26 @@ test('invariant 8: an acknowledged Custom: state and the entity ID survive the p
   const second = await start()
   expect(second.entity).toBe(entity)
   expect(second.list('device_state')).toEqual([{ key: 'Custom:night', value: 'INUSE' }])
+})
+
+test('invariant 8: the last of several states is kept, also when the disk is slow for the first', async (t) => {
+  const first = await start()
+  const level: { batch(...args: any[]): any } = ClassicLevel.prototype
+  const { batch } = level
+  const slow = vi.spyOn(level, 'batch').mockImplementationOnce(async function (this: unknown, ...args) {
+    await pass(300)
+    return batch.apply(this, args)
+  })
+  t.onTestFinished(() => slow.mockRestore())
+
+  const writes: Promise<void>[] = []
+  for (const state of ['INUSE', 'BUSY', 'RINGING', 'ONHOLD', 'NOT_INUSE'] as const) {
+    writes.push(first.set('device_state', 'Custom:door', state))
+    await Promise.resolve()
+  }
+  await Promise.all(writes)
+  await first.stop()
+  expect((await start()).get('device_state', 'Custom:door')).toBe('NOT_INUSE')
 })
 
 test('two nodes cannot use one data directory, and the second one says what to do', async () => {
