@@ -8,7 +8,10 @@ const rooms = {
   cli: ['control', 'asterisk', 'cluster', 'model'],
 }
 
-/** The folders of src/cluster from the bottom up. Each may import those before it, and the files that all of them stand on. */
+/**
+ * The folders of src/cluster from the bottom up. Each may import those before it, and the files
+ * that all of them stand on.
+ */
 const layers = ['network', 'feed', 'storage', 'membership', 'replication']
 const ground = ['environment', 'version']
 
@@ -27,28 +30,55 @@ module.exports = {
     error('no-circular', {}, { circular: true }),
     error('room-is-known', { path: '^src/[^/]+/', pathNot: path(Object.keys(rooms)) }, {}),
     ...Object.entries(rooms).map(([room, below]) =>
-      error(`imports-of-${room}`, { path: path([room]) }, { path: '^src/', pathNot: path([room, ...below]) }),
+      error(
+        `imports-of-${room}`,
+        { path: path([room]) },
+        { path: '^src/', pathNot: path([room, ...below]) },
+      ),
     ),
-    error('layer-is-known', { path: '^src/cluster/[^/]+/', pathNot: `^src/cluster/(${layers.join('|')})/` }, {}),
+    error(
+      'layer-is-known',
+      { path: '^src/cluster/[^/]+/', pathNot: `^src/cluster/(${layers.join('|')})/` },
+      {},
+    ),
     ...layers.map((layer, index) =>
       error(
         `imports-of-${layer}`,
         { path: `^src/cluster/${layer}/` },
-        { path: '^src/cluster/', pathNot: `^src/cluster/(${[...layers.slice(0, index + 1), ...ground].join('|')})[/.]` },
+        {
+          path: '^src/cluster/',
+          pathNot: `^src/cluster/(${[...layers.slice(0, index + 1), ...ground].join('|')})[/.]`,
+        },
       ),
     ),
     ...Object.entries(owners).map(([room, packages]) =>
-      error(`packages-of-${room}`, { path: '^src/', pathNot: path([room]) }, { path: `node_modules/${packages}/` }),
+      error(
+        `packages-of-${room}`,
+        { path: '^src/', pathNot: path([room]) },
+        { path: `node_modules/${packages}/` },
+      ),
     ),
     error('not-to-test', { path: '^src/' }, { path: '^(test|bench)/' }),
-    // The program is built as one file with its libraries, so that users of the library do not install them.
-    error('no-dev-dependency', { path: '^src/', pathNot: '^src/(cli|control|asterisk)/' }, { dependencyTypes: ['npm-dev'] }),
-    error('no-undeclared-dependency', {}, { dependencyTypes: ['npm-no-pkg', 'npm-unknown', 'unknown', 'undetermined'] }),
+    // The program is built as one file with its libraries, so that users of the library do not
+    // install them.
+    error(
+      'no-dev-dependency',
+      { path: '^src/', pathNot: '^src/(cli|control|asterisk)/' },
+      { dependencyTypes: ['npm-dev'] },
+    ),
+    error(
+      'no-undeclared-dependency',
+      {},
+      { dependencyTypes: ['npm-no-pkg', 'npm-unknown', 'unknown', 'undetermined'] },
+    ),
   ],
   options: {
     doNotFollow: { path: 'node_modules' },
     tsPreCompilationDeps: true,
     tsConfig: { fileName: 'tsconfig.json' },
-    enhancedResolveOptions: { exportsFields: ['exports'], conditionNames: ['import', 'node', 'default', 'types'] },
+    enhancedResolveOptions: {
+      exportsFields: ['exports'],
+      conditionNames: ['import', 'node', 'default', 'types'],
+    },
   },
 }

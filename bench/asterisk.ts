@@ -14,7 +14,13 @@ const ways: Readonly<Record<string, (number: number) => Kind>> = {
   // From its start on: an Asterisk that the other one refuses once publishes nothing more.
   'Asterisk directly': (number) => {
     const { files } = plain
-    return { ...plain, files: { ...files, 'pjsip.conf': `${files['pjsip.conf']}${publication(`10.77.0.${3 - number}`)}` } }
+    return {
+      ...plain,
+      files: {
+        ...files,
+        'pjsip.conf': `${files['pjsip.conf']}${publication(`10.77.0.${3 - number}`)}`,
+      },
+    }
   },
 }
 
@@ -54,11 +60,21 @@ const set = ({ manager }: PbxServer, device: string, state: string): void =>
   void manager.action('Setvar', { Variable: `DEVICE_STATE(${device})`, Value: state })
 
 /** Resolves with the time at which a server has shown so many devices in a state. */
-function shown({ manager }: PbxServer, state: string, devices: ReadonlySet<string>): Promise<number> {
+function shown(
+  { manager }: PbxServer,
+  state: string,
+  devices: ReadonlySet<string>,
+): Promise<number> {
   const missing = new Set(devices)
   return new Promise((resolve) => {
     manager.onEvent = ({ Event, Device = '', State }: ManagerMessage): void => {
-      if (Event !== 'DeviceStateChange' || State !== state || !missing.delete(Device) || missing.size > 0) return
+      if (
+        Event !== 'DeviceStateChange' ||
+        State !== state ||
+        !missing.delete(Device) ||
+        missing.size > 0
+      )
+        return
       manager.onEvent = () => {}
       resolve(now())
     }
@@ -66,15 +82,22 @@ function shown({ manager }: PbxServer, state: string, devices: ReadonlySet<strin
 }
 
 export const asterisk: Suite = {
-  title: 'Two real Asterisk servers, each with its node, by turns with the same servers that publish to each other',
+  title:
+    'Two real Asterisk servers, each with its node, by turns with the same servers that publish to each other',
   async run(bench) {
     // The namespaces of a suite have no route to Debian's mirrors.
     if (!has('root') || !hasAsterisk(plain.suite))
-      return bench.leaveOut('asterisk', 'it needs root, and the Debian with Asterisk that "npm run test:asterisk" downloads once')
+      return bench.leaveOut(
+        'asterisk',
+        'it needs root, and the Debian with Asterisk that "npm run test:asterisk" downloads once',
+      )
     for (const [way, kindOf] of Object.entries(ways)) {
       const ends: (() => void | Promise<void>)[] = []
       try {
-        const servers = await startPbxServers({ onTestFinished: (end) => void ends.push(end) }, [kindOf(1), kindOf(2)])
+        const servers = await startPbxServers({ onTestFinished: (end) => void ends.push(end) }, [
+          kindOf(1),
+          kindOf(2),
+        ])
         for (const server of way === 'through Lampfield' ? servers : []) {
           await server.write(
             '/usr/local/bin/lampfield',
@@ -120,15 +143,27 @@ async function measure(bench: Bench, way: string, a: PbxServer, b: PbxServer): P
     const [startedAt, asteriskMs, nodeMs] = [now(), cpuMs('asterisk'), cpuMs('node')]
     for (let sent = 0; sent < 10_000;) {
       const due = Math.min(10_000, now() - startedAt)
-      for (; sent < due; sent += 1) set(a, nameOf(sent % 1000), sent % 2000 < 1000 ? 'INUSE' : 'NOT_INUSE')
+      for (; sent < due; sent += 1)
+        set(a, nameOf(sent % 1000), sent % 2000 < 1000 ? 'INUSE' : 'NOT_INUSE')
       await sleep(5)
     }
     const behindMs = await change(`Custom:last${run}`, 'INUSE')
-    bench.add(run === 0 ? 'behind after the first 10 s of 1,000 changes/s (ms)' : 'behind after each further 10 s (ms)', way, behindMs)
+    bench.add(
+      run === 0
+        ? 'behind after the first 10 s of 1,000 changes/s (ms)'
+        : 'behind after each further 10 s (ms)',
+      way,
+      behindMs,
+    )
     if (run === 0) continue
     const percent = (ms: number): number => (100 * ms) / (now() - startedAt)
-    bench.add('meanwhile both Asterisks (% of a core)', way, percent(cpuMs('asterisk') - asteriskMs))
-    if (way === 'through Lampfield') bench.add('meanwhile both nodes (% of a core)', way, percent(cpuMs('node') - nodeMs))
+    bench.add(
+      'meanwhile both Asterisks (% of a core)',
+      way,
+      percent(cpuMs('asterisk') - asteriskMs),
+    )
+    if (way === 'through Lampfield')
+      bench.add('meanwhile both nodes (% of a core)', way, percent(cpuMs('node') - nodeMs))
   }
 
   for (const count of [1000, 6000]) {
@@ -143,6 +178,10 @@ async function measure(bench: Bench, way: string, a: PbxServer, b: PbxServer): P
     await b.startAsterisk()
     const all = shown(b, 'BUSY', devices)
     await b.manager.action('DeviceStateList')
-    bench.add(`a start until it shows ${count.toLocaleString('en')} devices (ms)`, way, (await all) - at)
+    bench.add(
+      `a start until it shows ${count.toLocaleString('en')} devices (ms)`,
+      way,
+      (await all) - at,
+    )
   }
 }

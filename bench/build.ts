@@ -8,35 +8,56 @@ const cache = `${process.cwd()}/node_modules/.cache/lampfield-bench`
 export const workerFile: string = `${cache}/worker.mjs`
 
 /** What the built file of a checkout exports. */
-export type Built = typeof import('lampfield') & typeof import('lampfield/testing') & typeof import('../src/control/server.ts')
+export type Built = typeof import('lampfield') &
+  typeof import('lampfield/testing') &
+  typeof import('../src/control/server.ts')
 
-/** `source` is the directory of a checkout, or a git revision. Returns the built file. The program lies beside it: see `programOf`. */
+/**
+ * `source` is the directory of a checkout, or a git revision. Returns the built file. The program
+ * lies beside it: see `programOf`.
+ */
 export async function buildLampfield(source: string, name: string): Promise<string> {
   const checkout = existsSync(`${source}/src`) ? source : unpack(source)
-  const banner = "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)"
+  const banner =
+    "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)"
   const outfile = `${cache}/${name}.mjs`
   const common = { bundle: true, platform: 'node', format: 'esm', logLevel: 'warning' } as const
   const whole = { ...common, external: ['classic-level'], banner: { js: banner } }
-  const contents = ['index', 'testing', 'control/server'].map((file) => `export * from './src/${file}.ts'`).join('\n')
+  const contents = ['index', 'testing', 'control/server']
+    .map((file) => `export * from './src/${file}.ts'`)
+    .join('\n')
   await Promise.all([
     build({ ...whole, stdin: { contents, resolveDir: resolve(checkout) }, outfile }),
     build({ ...whole, entryPoints: [`${checkout}/src/cli/main.ts`], outfile: programOf(outfile) }),
-    build({ ...common, entryPoints: ['bench/worker.ts'], packages: 'external', outfile: workerFile }),
+    build({
+      ...common,
+      entryPoints: ['bench/worker.ts'],
+      packages: 'external',
+      outfile: workerFile,
+    }),
   ])
   return outfile
 }
 
 /** It finds `package.json` two directories above itself. */
-export const programOf = (lampfield: string): string => lampfield.replace('lampfield-bench/', 'lampfield-bench-')
+export const programOf = (lampfield: string): string =>
+  lampfield.replace('lampfield-bench/', 'lampfield-bench-')
 
-/** The sources of a revision lie below this checkout until the process exits, so they are built with its libraries. */
+/**
+ * The sources of a revision lie below this checkout until the process exits, so they are built with
+ * its libraries.
+ */
 function unpack(revision: string): string {
   const directory = `.artifacts/revision-${process.pid}`
   mkdirSync(directory, { recursive: true })
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }))
-  const input = execFileSync('git', ['archive', '--end-of-options', revision, 'src', 'tsconfig.json'], {
-    maxBuffer: Number.POSITIVE_INFINITY,
-  })
+  const input = execFileSync(
+    'git',
+    ['archive', '--end-of-options', revision, 'src', 'tsconfig.json'],
+    {
+      maxBuffer: Number.POSITIVE_INFINITY,
+    },
+  )
   execFileSync('tar', ['-x', '-C', directory], { input })
   return directory
 }

@@ -5,11 +5,15 @@ import { NamespaceHost, serverAddress, tls, type Host } from './host.ts'
 import type { Group, Place } from './products/product.ts'
 import type { Answer, Command } from './worker.ts'
 
-/** The processor time of all other threads in the suite's process namespace, in milliseconds. With a name, of this program only. */
+/**
+ * The processor time of all other threads in the suite's process namespace, in milliseconds. With a
+ * name, of this program only.
+ */
 export function cpuMs(program?: string): number {
   const ofProcess = (pid: string): number[] => {
     try {
-      if (program !== undefined && readFileSync(`/proc/${pid}/comm`, 'latin1').trim() !== program) return []
+      if (program !== undefined && readFileSync(`/proc/${pid}/comm`, 'latin1').trim() !== program)
+        return []
       return readdirSync(`/proc/${pid}/task`).map((task) =>
         Number(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'latin1').split(' ')[0]),
       )
@@ -17,7 +21,9 @@ export function cpuMs(program?: string): number {
       return [] // It has just ended.
     }
   }
-  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name) && Number(name) !== process.pid)
+  const pids = readdirSync('/proc').filter(
+    (name) => /^\d+$/.test(name) && Number(name) !== process.pid,
+  )
   return pids.flatMap(ofProcess).reduce((sum, ns) => sum + ns / 1e6, 0)
 }
 
@@ -41,20 +47,32 @@ export class Cluster {
   async start(numbers: readonly number[] = [...this.hosts.keys()]): Promise<void> {
     if (this.#server?.isRunning === false) {
       await this.#server.start()
-      await this.#server.tell({ do: 'serve', product: this.product, place: this.#place(this.#server, -1) })
+      await this.#server.tell({
+        do: 'serve',
+        product: this.product,
+        place: this.#place(this.#server, -1),
+      })
     }
     await Promise.all(numbers.map((number) => this.join(number)))
     await this.meet()
   }
 
-  /** Starts one participant. Returns the time at which it began to join, after its program was loaded. */
+  /**
+   * Starts one participant. Returns the time at which it began to join, after its program was
+   * loaded.
+   */
   async join(number: number): Promise<number> {
     const host = this.hosts[number]!
     await host.start()
-    return (await host.tell({ do: 'join', product: this.product, place: this.#place(host, number) })).at
+    return (
+      await host.tell({ do: 'join', product: this.product, place: this.#place(host, number) })
+    ).at
   }
 
-  /** Waits until each running participant sees each other one. Some products lose what is published before all are connected, so it is repeated. */
+  /**
+   * Waits until each running participant sees each other one. Some products lose what is published
+   * before all are connected, so it is repeated.
+   */
   async meet(): Promise<void> {
     const numbers = [...this.hosts.keys()].filter((number) => this.hosts[number]!.isRunning)
     let haveMet = false
@@ -69,7 +87,8 @@ export class Cluster {
     )
     const met = meeting.then(() => (haveMet = true))
     for (let pauseMs = 500; !haveMet; pauseMs *= 2) {
-      for (const number of numbers) await this.hosts[number]!.tell({ do: 'set', key: `Node/${number}`, value: 'INUSE' })
+      for (const number of numbers)
+        await this.hosts[number]!.tell({ do: 'set', key: `Node/${number}`, value: 'INUSE' })
       await Promise.race([met, sleep(pauseMs)])
     }
   }
@@ -79,18 +98,34 @@ export class Cluster {
     return this.#last({ do: 'expect', key, value }, numbers)
   }
 
-  /** Resolves with the time at which the last of these participants has seen so many keys of storms. */
+  /**
+   * Resolves with the time at which the last of these participants has seen so many keys of storms.
+   */
   count(keys: number, numbers?: readonly number[]): Promise<number> {
     return this.#last({ do: 'count', keys }, numbers)
   }
 
-  /** Each of these participants gives its own keys the value of this round. Resolves with the time at which the first one began. */
-  async fill(round: number, keys: number, numbers: readonly number[] = [...this.hosts.keys()]): Promise<number> {
-    const answers = await Promise.all(numbers.map((number) => this.hosts[number]!.tell({ do: 'fill', round, keys, first: number * keys })))
+  /**
+   * Each of these participants gives its own keys the value of this round. Resolves with the time
+   * at which the first one began.
+   */
+  async fill(
+    round: number,
+    keys: number,
+    numbers: readonly number[] = [...this.hosts.keys()],
+  ): Promise<number> {
+    const answers = await Promise.all(
+      numbers.map((number) =>
+        this.hosts[number]!.tell({ do: 'fill', round, keys, first: number * keys }),
+      ),
+    )
     return Math.min(...answers.map(({ at }) => at))
   }
 
-  /** Resolves with the time at which the last of these participants shows the value of this round for exactly so many keys. */
+  /**
+   * Resolves with the time at which the last of these participants shows the value of this round
+   * for exactly so many keys.
+   */
   agree(round: number, keys: number, numbers?: readonly number[]): Promise<number> {
     return this.#last({ do: 'agree', round, keys }, numbers)
   }
@@ -98,7 +133,9 @@ export class Cluster {
   /** Of each running participant. */
   usages(): Promise<Required<Answer>[]> {
     const running = this.hosts.filter(({ isRunning }) => isRunning)
-    return Promise.all(running.map((host) => host.tell({ do: 'usage' }) as Promise<Required<Answer>>))
+    return Promise.all(
+      running.map((host) => host.tell({ do: 'usage' }) as Promise<Required<Answer>>),
+    )
   }
 
   /** The sum over all running participants. */
@@ -110,14 +147,30 @@ export class Cluster {
     for (const host of [...this.hosts, this.#server]) await host?.remove()
   }
 
-  async #last(command: Command, numbers: readonly number[] = [...this.hosts.keys()]): Promise<number> {
+  async #last(
+    command: Command,
+    numbers: readonly number[] = [...this.hosts.keys()],
+  ): Promise<number> {
     const answers = await Promise.all(numbers.map((number) => this.hosts[number]!.tell(command)))
     return Math.max(...answers.map(({ at }) => at))
   }
 
   #place(host: Host, number: number): Place {
     const { address, directory } = host
-    const [addresses, ports] = [this.hosts.map((each) => each.address), this.hosts.map((each) => each.port)]
-    return { number, address, addresses, ports, server: serverAddress, directory, tls, lampfield: this.lampfield, group: this.#group }
+    const [addresses, ports] = [
+      this.hosts.map((each) => each.address),
+      this.hosts.map((each) => each.port),
+    ]
+    return {
+      number,
+      address,
+      addresses,
+      ports,
+      server: serverAddress,
+      directory,
+      tls,
+      lampfield: this.lampfield,
+      group: this.#group,
+    }
   }
 }

@@ -1,4 +1,7 @@
-/** How long nodes take to converge, and how many bytes they receive for it. These suites are simulated, so they show the protocol and not the machine. */
+/**
+ * How long nodes take to converge, and how many bytes they receive for it. These suites are
+ * simulated, so they show the protocol and not the machine.
+ */
 import { setImmediate } from 'node:timers/promises'
 import type { VirtualCluster } from 'lampfield/testing'
 import type { Built } from './build.ts'
@@ -19,11 +22,15 @@ const sceneOf = ({ nodes, keys = 10, lossPercent }: Question): Scene => ({
   lossPercent: lossPercent?.[0] ?? 0,
 })
 
-const lossModel = 'Loss model: a gossip message is lost for good and anti-entropy repairs it, whereas TCP would retransmit it'
+const lossModel =
+  'Loss model: a gossip message is lost for good and anti-entropy repairs it, whereas TCP would retransmit it'
 
 function networkOf(question: Question): string {
   const { lossPercent } = sceneOf(question)
-  const network = lossPercent === 0 ? 'A message takes 0.2 to 2.2 ms' : `${lossPercent} % of the messages are lost. ${lossModel}`
+  const network =
+    lossPercent === 0
+      ? 'A message takes 0.2 to 2.2 ms'
+      : `${lossPercent} % of the messages are lost. ${lossModel}`
   return `${network}. Seed ${question.seed}`
 }
 
@@ -31,7 +38,9 @@ function networkOf(question: Question): string {
 const roundsFor = ({ nodes }: Scene, rounds: number): number => (nodes > 30 ? 1 : rounds)
 
 async function startCluster(bench: Bench, { nodes, lossPercent }: Scene): Promise<VirtualCluster> {
-  const cluster = new ((await import(bench.lampfield)) as Built).VirtualCluster({ seed: bench.question.seed })
+  const cluster = new ((await import(bench.lampfield)) as Built).VirtualCluster({
+    seed: bench.question.seed,
+  })
   await cluster.add(nodes)
   await cluster.settle(60_000)
   await cluster.pass(5000)
@@ -40,7 +49,11 @@ async function startCluster(bench: Bench, { nodes, lossPercent }: Scene): Promis
 }
 
 /** Each node gives all its keys the state of this round. Returns these entries. */
-function change({ servers }: VirtualCluster, keys: number, round: number): { keys: string[]; value: string } {
+function change(
+  { servers }: VirtualCluster,
+  keys: number,
+  round: number,
+): { keys: string[]; value: string } {
   const value = (['INUSE', 'RINGING', 'BUSY'] as const)[round % 3]!
   const changed = servers.flatMap(({ node, name }) =>
     Array.from({ length: keys }, (_, number) => {
@@ -52,17 +65,25 @@ function change({ servers }: VirtualCluster, keys: number, round: number): { key
 }
 
 /** Adds the time from now until all nodes show these entries, and the bytes of this time. */
-async function measure(bench: Bench, cluster: VirtualCluster, row: string, { keys, value }: ReturnType<typeof change>): Promise<void> {
+async function measure(
+  bench: Bench,
+  cluster: VirtualCluster,
+  row: string,
+  { keys, value }: ReturnType<typeof change>,
+): Promise<void> {
   const nodes = cluster.servers.map(({ node }) => node)
   const bytes = (): number => nodes.reduce((sum, node) => sum + node.stats()['bytes_in']!, 0)
   const before = bytes()
   let behind = nodes
   const areEqual = (): boolean =>
-    (behind = behind.filter((node) => keys.some((key) => node.get('device_state', key) !== value))).length === 0
+    (behind = behind.filter((node) => keys.some((key) => node.get('device_state', key) !== value)))
+      .length === 0
   const ms = await cluster.until(areEqual, 120_000, 0.5)
-  // Simulated time never returns to the event loop, where this process learns that the bench was killed.
+  // Simulated time never returns to the event loop, where this process learns that the bench was
+  // killed.
   await setImmediate()
-  if (ms === undefined) return bench.leaveOut(`a round of ${row}`, 'the nodes did not converge within 120 s')
+  if (ms === undefined)
+    return bench.leaveOut(`a round of ${row}`, 'the nodes did not converge within 120 s')
   bench.add('time to converge (ms)', row, ms)
   bench.add('received by each node (kB)', row, (bytes() - before) / nodes.length / 1000)
 }
@@ -97,14 +118,16 @@ async function bursts(bench: Bench, row: string, scene: Scene, rounds: number): 
 }
 
 export const convergence: Suite = curve(
-  ({ keys }, question) => `Each node changes ${group(keys)} keys at the same moment. ${networkOf(question)}`,
+  ({ keys }, question) =>
+    `Each node changes ${group(keys)} keys at the same moment. ${networkOf(question)}`,
   ({ nodes, isQuick }) => nodes ?? (isQuick ? [3, 10, 30, 100] : [3, 10, 30, 100, 200]),
   'nodes',
   (bench, row, scene, nodes) => bursts(bench, row, { ...scene, nodes }, 9),
 )
 
 export const packetLoss: Suite = curve(
-  ({ nodes, keys }, { seed }) => `Each of ${nodes} nodes changes ${group(keys)} keys at the same moment. ${lossModel}. Seed ${seed}`,
+  ({ nodes, keys }, { seed }) =>
+    `Each of ${nodes} nodes changes ${group(keys)} keys at the same moment. ${lossModel}. Seed ${seed}`,
   ({ lossPercent }) => lossPercent ?? [0, 0.2, 1, 2, 5, 10, 20],
   '% loss',
   (bench, row, scene, lossPercent) => bursts(bench, row, { ...scene, lossPercent }, 21),
@@ -124,7 +147,8 @@ export const cuts: Suite = curve(
       cluster.hub.partition(cluster.servers.slice(0, scene.nodes / 2).map(({ name }) => name))
       let changed!: ReturnType<typeof change>
       for (let left = seconds; left > 0; left -= 10) {
-        // The last state differs from that before the partition, so an old copy cannot pass for a new one.
+        // The last state differs from that before the partition, so an old copy cannot pass for a
+        // new one.
         changed = change(cluster, scene.keys, time + Math.ceil(left / 10))
         await cluster.pass(1000 * Math.min(10, left))
       }

@@ -1,4 +1,6 @@
-/** Where a worker runs: on a port of the loopback interface, or in a network namespace on a switch. */
+/**
+ * Where a worker runs: on a port of the loopback interface, or in a network namespace on a switch.
+ */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { randomInt } from 'node:crypto'
 import { once } from 'node:events'
@@ -13,22 +15,33 @@ export const serverAddress = '10.77.0.250'
 export const tls = { certificate: `${root}/certificate.pem`, key: `${root}/key.pem` }
 /** Node's options for each worker, for example `--cpu-prof`. */
 const nodeOptions = (process.env['BENCH_NODE'] ?? '').split(' ').filter(Boolean)
-/** No command takes so long, unless the product lost something. A join can start several nodes of a large cluster. */
+/**
+ * No command takes so long, unless the product lost something. A join can start several nodes of a
+ * large cluster.
+ */
 const limitMsOf = (command: Command): number => (command.do === 'join' ? 600_000 : 180_000)
 /** Hosts get new names each time, because the kernel removes the old ones a moment later. */
 let hostCount = 0
 
 const now = (): number => Number(process.hrtime.bigint()) / 1e6
 const run = (command: string): string =>
-  execFileSync(command.split(' ')[0]!, command.split(' ').slice(1), { stdio: ['ignore', 'pipe', 'pipe'], encoding: 'utf8' })
+  execFileSync(command.split(' ')[0]!, command.split(' ').slice(1), {
+    stdio: ['ignore', 'pipe', 'pipe'],
+    encoding: 'utf8',
+  })
 
-/** Makes the switch. Call it only in the namespaces that `main.ts` makes for a suite: it mounts over `/mnt` and `/run`. */
+/**
+ * Makes the switch. Call it only in the namespaces that `main.ts` makes for a suite: it mounts over
+ * `/mnt` and `/run`.
+ */
 export function prepareNamespaces(): void {
   run(`mount -t tmpfs none ${root}`)
   run('mount -t tmpfs none /run')
   run('ip link add switch up type bridge forward_delay 0 mcast_snooping 0')
   const key = `-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout ${tls.key}`
-  run(`openssl req -x509 ${key} -out ${tls.certificate} -subj /CN=bench -addext subjectAltName=IP:${serverAddress},DNS:localhost`)
+  run(
+    `openssl req -x509 ${key} -out ${tls.certificate} -subj /CN=bench -addext subjectAltName=IP:${serverAddress},DNS:localhost`,
+  )
 }
 
 /** A host and the worker that runs on it. */
@@ -63,7 +76,8 @@ export abstract class Host {
       this.#calls.delete(id)
     })
     child.on('exit', () => {
-      if (this.#process === child) this.#calls.forEach(({ reject }) => reject(new Error('the worker ended')))
+      if (this.#process === child)
+        this.#calls.forEach(({ reject }) => reject(new Error('the worker ended')))
     })
     await new Promise((resolve, reject) => this.#calls.set(0, { resolve, reject }))
   }
@@ -73,7 +87,10 @@ export abstract class Host {
     this.#process!.send({ id, command })
     return new Promise((resolve, reject) => {
       this.#calls.set(id, { resolve, reject })
-      setTimeout(() => reject(new Error(`${command.do} took more than ${limitMs / 1000} s`)), limitMs).unref()
+      setTimeout(
+        () => reject(new Error(`${command.do} took more than ${limitMs / 1000} s`)),
+        limitMs,
+      ).unref()
     })
   }
 
@@ -97,9 +114,15 @@ export abstract class Host {
   }
 }
 
-/** Needs no rights and no tools. A partition resets all connections of the worker, like a firewall that rejects packets. */
+/**
+ * Needs no rights and no tools. A partition resets all connections of the worker, like a firewall
+ * that rejects packets.
+ */
 export class LoopbackHost extends Host {
-  /** Below the ports that the kernel gives to outgoing connections, so that a port stays free while its node restarts. */
+  /**
+   * Below the ports that the kernel gives to outgoing connections, so that a port stays free while
+   * its node restarts.
+   */
   static #lastPort = randomInt(24_000, 32_000)
 
   static async open(): Promise<LoopbackHost> {
@@ -122,7 +145,9 @@ export class LoopbackHost extends Host {
   }
 
   protected spawn(nodeArguments: readonly string[]): ChildProcess {
-    return spawn(process.execPath, [...nodeArguments, '--firewall'], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] })
+    return spawn(process.execPath, [...nodeArguments, '--firewall'], {
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+    })
   }
 
   protected end(child: ChildProcess): void {
@@ -130,7 +155,9 @@ export class LoopbackHost extends Host {
   }
 }
 
-/** Has a TCP stack of its own. A partition drops its packets without notice, like a pulled cable. */
+/**
+ * Has a TCP stack of its own. A partition drops its packets without notice, like a pulled cable.
+ */
 export class NamespaceHost extends Host {
   readonly #name: string
   readonly #isGiven: boolean
@@ -159,17 +186,24 @@ export class NamespaceHost extends Host {
     return at
   }
 
-  /** From now on it drops incoming IP packets at random. On the way out, the kernel would tell TCP of the loss. */
+  /**
+   * From now on it drops incoming IP packets at random. On the way out, the kernel would tell TCP
+   * of the loss.
+   */
   dropPackets(percent: number): void {
     // Otherwise a virtual card passes many TCP segments as one packet.
     run(`ip -n ${this.#name} link set eth0 gso_max_segs 1`)
     const rule = `counter numgen random mod 1000000 < ${Math.round(percent * 10_000)} counter drop`
-    run(`ip netns exec ${this.#name} nft flush ruleset; table ip loss { chain input { type filter hook input priority 0; ${rule}; }; }`)
+    run(
+      `ip netns exec ${this.#name} nft flush ruleset; table ip loss { chain input { type filter hook input priority 0; ${rule}; }; }`,
+    )
   }
 
   /** Since `dropPackets`. */
   get packets(): { readonly arrived: number; readonly dropped: number } {
-    const [arrived, dropped] = run(`ip netns exec ${this.#name} nft list ruleset`).match(/(?<=packets )\d+/g)!
+    const [arrived, dropped] = run(`ip netns exec ${this.#name} nft list ruleset`).match(
+      /(?<=packets )\d+/g,
+    )!
     return { arrived: Number(arrived), dropped: Number(dropped) }
   }
 
@@ -189,7 +223,8 @@ export class NamespaceHost extends Host {
   override async remove(): Promise<void> {
     await super.remove()
     if (this.#isGiven) return
-    // The kernel removes the namespace only a moment later. Until then the host would answer for its address.
+    // The kernel removes the namespace only a moment later. Until then the host would answer for
+    // its address.
     run(`ip link delete ${this.#name}`)
     run(`ip netns delete ${this.#name}`)
   }

@@ -28,19 +28,36 @@ async function withLine(bench: Bench, options: LineOptions, measure: Measure): P
   for (const end of ends.reverse()) await end()
 }
 
-/** Adds how often a lamp disappeared during the event, and how long lamps of the branch take after or during it. */
-async function disturbed(bench: Bench, row: string, options: LineOptions, event: Measure): Promise<void> {
+/**
+ * Adds how often a lamp disappeared during the event, and how long lamps of the branch take after
+ * or during it.
+ */
+async function disturbed(
+  bench: Bench,
+  row: string,
+  options: LineOptions,
+  event: Measure,
+): Promise<void> {
   await withLine(bench, options, async (cluster, line, fill) => {
     await cluster.start([1])
     await sleep(5000)
     await event(cluster, line, fill)
     const before = line.bytes.up
     await sleep(10_000)
-    if (row.startsWith('an idle')) bench.add('sent by the branch, with all headers (kbit/s)', row, (8 * (line.bytes.up - before)) / 10_000)
+    if (row.startsWith('an idle'))
+      bench.add(
+        'sent by the branch, with all headers (kbit/s)',
+        row,
+        (8 * (line.bytes.up - before)) / 10_000,
+      )
     for (const value of ['INUSE', 'RINGING', 'INUSE', 'RINGING', 'INUSE']) {
       const seen = cluster.expect('Single', value, [0]).catch(() => Number.POSITIVE_INFINITY)
       const { at } = await cluster.hosts[1]!.tell({ do: 'set', key: 'Single', value })
-      bench.add('delay of a change (ms)', row, (await Promise.race([seen, sleep(20_000, at + 20_000)])) - at)
+      bench.add(
+        'delay of a change (ms)',
+        row,
+        (await Promise.race([seen, sleep(20_000, at + 20_000)])) - at,
+      )
       await sleep(500)
     }
     bench.add('flickers', row, await cluster.total('losses'))
@@ -53,14 +70,16 @@ async function join(bench: Bench, kbitPerSecond: number): Promise<void> {
     await cluster.hosts[0]!.tell({ do: 'write', changes: keys, keys, first: 0 })
     const startedAt = await cluster.join(1)
     const completeAt = await Promise.race([cluster.count(keys, [1]), sleep(joinMaxMs, undefined)])
-    if (completeAt === undefined) return bench.leaveOut(row, `the branch did not join within ${joinMaxMs / 1000} s`)
+    if (completeAt === undefined)
+      return bench.leaveOut(row, `the branch did not join within ${joinMaxMs / 1000} s`)
     bench.add('join (s)', row, (completeAt - startedAt) / 1000)
     bench.add('join, with all headers (kB)', row, line.bytes.down / 1000)
   })
 }
 
 export const lines: Suite = {
-  title: 'A head office and a branch, on a WAN link with a round trip of 40 ms. A flicker is a state that disappears at one of them',
+  title:
+    'A head office and a branch, on a WAN link with a round trip of 40 ms. A flicker is a state that disappears at one of them',
   async run(bench) {
     if (!has('root', 'ip', 'perl')) return bench.leaveOut('lines', 'it needs ip and perl')
     const outage = (seconds: number): Promise<void> =>

@@ -1,4 +1,7 @@
-/** Runs the chosen suites one after the other, and prints and stores their figures. See README.md in this folder. */
+/**
+ * Runs the chosen suites one after the other, and prints and stores their figures. See README.md in
+ * this folder.
+ */
 import { spawn, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
@@ -7,7 +10,17 @@ import { buildLampfield } from './build.ts'
 import { killGroup } from './host.ts'
 import { git, readOptions, refuse } from './options.ts'
 import { products } from './products.ts'
-import { dataOf, leftOutOf, pageOf, plotOf, resultOf, RowPrinter, tableOf, writeReadme, type Result } from './report.ts'
+import {
+  dataOf,
+  leftOutOf,
+  pageOf,
+  plotOf,
+  resultOf,
+  RowPrinter,
+  tableOf,
+  writeReadme,
+  type Result,
+} from './report.ts'
 import type { Job, Report } from './runner.ts'
 import type { Suite } from './suite.ts'
 import { suites } from './suites.ts'
@@ -18,7 +31,10 @@ const revision = git('rev-parse', '--short', 'HEAD') ?? 'unknown'
 const machine = `${cpus().length} cores, ${cpus()[0]?.model.trim()}, Node ${process.version}, revision ${revision}`
 const load = (): string => loadavg()[0]!.toFixed(1)
 
-/** The kernel removes all processes, networks and mounts of these namespaces with their first process, whatever ends it. */
+/**
+ * The kernel removes all processes, networks and mounts of these namespaces with their first
+ * process, whatever ends it.
+ */
 const unshare = [
   ...(process.getuid?.() === 0 ? [] : ['--map-root-user']),
   ...'--mount --net --pid --fork --kill-child --mount-proc'.split(' '),
@@ -36,23 +52,39 @@ function print(text: string): void {
 /** Why this machine cannot run a suite. */
 function obstacleTo({ network, needs = [] }: Suite): string | undefined {
   if (network !== undefined) return undefined
-  const works = (program: string, ...args: readonly string[]): boolean => spawnSync(program, args, { env }).status === 0
+  const works = (program: string, ...args: readonly string[]): boolean =>
+    spawnSync(program, args, { env }).status === 0
   if (!works('unshare', ...unshare, 'ip', 'link', 'add', 'switch', 'type', 'bridge'))
     return 'it needs Linux network namespaces: unshare, ip, and root or user namespaces'
-  const missing = ['openssl', ...needs].filter((command) => !works('sh', '-c', 'command -v "$0"', command))
+  const missing = ['openssl', ...needs].filter(
+    (command) => !works('sh', '-c', 'command -v "$0"', command),
+  )
   return missing.length > 0 ? `it needs ${missing.join(' and ')}` : undefined
 }
 
-/** Resolves with the reason if the suite fails. All its processes are killed when it ends, and when this process exits. */
-function runJob(job: Job, onReport: (report: Exclude<Report, { is: 'end' }>) => void): Promise<string | undefined> {
+/**
+ * Resolves with the reason if the suite fails. All its processes are killed when it ends, and when
+ * this process exits.
+ */
+function runJob(
+  job: Job,
+  onReport: (report: Exclude<Report, { is: 'end' }>) => void,
+): Promise<string | undefined> {
   const node = [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'runner.ts')]
-  const [program, ...args] = suites[job.suite]!.network === undefined ? ['unshare', ...unshare, ...node] : node
-  const runner = spawn(program!, args, { stdio: ['ignore', process.stderr, process.stderr, 'ipc'], detached: true, env })
+  const [program, ...args] =
+    suites[job.suite]!.network === undefined ? ['unshare', ...unshare, ...node] : node
+  const runner = spawn(program!, args, {
+    stdio: ['ignore', process.stderr, process.stderr, 'ipc'],
+    detached: true,
+    env,
+  })
   const kill = (): void => killGroup(runner)
   process.prependListener('exit', kill)
   runner.send(job)
   return new Promise<string | undefined>((resolve) => {
-    runner.on('message', (report: Report) => (report.is === 'end' ? resolve(report.error) : onReport(report)))
+    runner.on('message', (report: Report) =>
+      report.is === 'end' ? resolve(report.error) : onReport(report),
+    )
     runner.on('exit', (code, signal) => resolve(`its process exited with ${signal ?? code}`))
   }).finally(() => {
     kill()
@@ -63,16 +95,23 @@ function runJob(job: Job, onReport: (report: Exclude<Report, { is: 'end' }>) => 
 /** The products that are installed. The others are left out of the result. */
 function installed({ leftOut }: Result): string[] {
   return options.products.filter((name) => {
-    const missing = Object.entries(products[name]!.files ?? {}).flatMap(([file, debianPackage]) => (existsSync(file) ? [] : debianPackage))
-    if (missing.length > 0) leftOut.set(name, `it is not installed (apt install ${missing.join(' ')})`)
+    const missing = Object.entries(products[name]!.files ?? {}).flatMap(([file, debianPackage]) =>
+      existsSync(file) ? [] : debianPackage,
+    )
+    if (missing.length > 0)
+      leftOut.set(name, `it is not installed (apt install ${missing.join(' ')})`)
     return missing.length === 0
   })
 }
 
 const results: Result[] = []
 const obstacles = new Map(options.suites.map((name) => [name, obstacleTo(suites[name]!)]))
-const stepsOf = (name: string): number => (obstacles.get(name) === undefined ? (suites[name]!.rows?.(question).length ?? 1) : 0)
-const stepCount = options.suites.reduce((sum, name) => sum + stepsOf(name), 0) * options.rounds * (against === undefined ? 1 : 2)
+const stepsOf = (name: string): number =>
+  obstacles.get(name) === undefined ? (suites[name]!.rows?.(question).length ?? 1) : 0
+const stepCount =
+  options.suites.reduce((sum, name) => sum + stepsOf(name), 0) *
+  options.rounds *
+  (against === undefined ? 1 : 2)
 let stepsDone = 0
 
 /** Returns whether it ran to its end. `builds` has the built files by the label of their rows. */
@@ -86,19 +125,35 @@ async function runSuite(result: Result, builds: ReadonlyMap<string, string>): Pr
     // By turns, so that both builds meet the same load of the machine.
     for (const [label, lampfield] of builds) {
       let current: { readonly step: number; readonly row: string } | undefined
-      const printRow = (): void => current && printer?.linesOf(current.step, current.row).forEach(print)
+      const printRow = (): void =>
+        current && printer?.linesOf(current.step, current.row).forEach(print)
       // The other products do not depend on the checkout.
-      const job = { suite: name, lampfield, products: compared.filter((each) => label === '' || each.startsWith('Lampfield')), question }
+      const job = {
+        suite: name,
+        lampfield,
+        products: compared.filter((each) => label === '' || each.startsWith('Lampfield')),
+        question,
+      }
       const error = await runJob(job, (report) => {
         if (report.is === 'left out') result.leftOut.set(report.what + label, report.reason)
         else if (report.is === 'samples') {
-          const [byRow, row] = [result.figures.get(report.measure) ?? new Map<string, number[]>(), report.row + label]
-          result.figures.set(report.measure, byRow.set(row, [...(byRow.get(row) ?? []), ...report.samples]))
+          const [byRow, row] = [
+            result.figures.get(report.measure) ?? new Map<string, number[]>(),
+            report.row + label,
+          ]
+          result.figures.set(
+            report.measure,
+            byRow.set(row, [...(byRow.get(row) ?? []), ...report.samples]),
+          )
         } else {
           printRow()
-          current = { step: stepsDone + 1 + (rows?.indexOf(report.text) ?? 0), row: report.text + label }
+          current = {
+            step: stepsDone + 1 + (rows?.indexOf(report.text) ?? 0),
+            row: report.text + label,
+          }
           const line = `step ${current.step} of ${stepCount}, ${name}: ${current.row}`
-          if (process.stderr.isTTY) process.stderr.write(eraseLine + line.slice(0, process.stderr.columns - 1))
+          if (process.stderr.isTTY)
+            process.stderr.write(eraseLine + line.slice(0, process.stderr.columns - 1))
           else if (rows === undefined) process.stderr.write(`${line}\n`)
         }
       })
@@ -128,7 +183,9 @@ function end(code: number): void {
   isEnding = true
   writeFileSync(join(out, 'index.html'), pageOf(results, machine))
   print(`\nTables and plots: ${join(out, 'index.html')}`)
-  const json = options.json ? `${JSON.stringify({ machine, isComplete: code === 0, suites: results.map(dataOf) })}\n` : ''
+  const json = options.json
+    ? `${JSON.stringify({ machine, isComplete: code === 0, suites: results.map(dataOf) })}\n`
+    : ''
   // A pipe takes a long text in parts.
   process.stdout.write(json, () => process.exit(code))
 }
@@ -159,7 +216,8 @@ for (const [name, obstacle] of obstacles) {
   print(`\n${result.title}.\n`)
   if (obstacle !== undefined) result.leftOut.set(name, obstacle)
   else if (!(await runSuite(result, builds))) hasFailed = true
-  else if (options.readme && result.figures.size > 0) writeReadme(result, `${machine}, load ${load()}`)
+  else if (options.readme && result.figures.size > 0)
+    writeReadme(result, `${machine}, load ${load()}`)
   close(result)
 }
 end(hasFailed ? 1 : 0)

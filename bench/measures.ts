@@ -23,18 +23,31 @@ export async function withNodes(
   await cluster.stop()
 }
 
-/** From a change by one participant until all others show it. With `afterMs`, another change was made so long before. Slow products make fewer changes. */
-export async function singleChanges(cluster: Cluster, count: number, afterMs?: number): Promise<number[]> {
+/**
+ * From a change by one participant until all others show it. With `afterMs`, another change was
+ * made so long before. Slow products make fewer changes.
+ */
+export async function singleChanges(
+  cluster: Cluster,
+  count: number,
+  afterMs?: number,
+): Promise<number[]> {
   const others = [...cluster.hosts.keys()].slice(1)
   let number = 0
   async function sample(countMax: number, limitMs: number): Promise<number[]> {
     const times: number[] = []
-    for (const end = performance.now() + limitMs; times.length < countMax && performance.now() < end; number += 1) {
+    for (
+      const end = performance.now() + limitMs;
+      times.length < countMax && performance.now() < end;
+      number += 1
+    ) {
       const [key, value] = [`Single${afterMs ?? ''}`, number % 2 === 0 ? 'INUSE' : 'NOT_INUSE']
       const seen = cluster.expect(key, value, others)
       // All processes rest between two changes, as they do in a real cluster.
       await sleep(25)
-      const { at } = await cluster.hosts[0]!.tell(afterMs === undefined ? { do: 'set', key, value } : { do: 'second', key, value, afterMs })
+      const { at } = await cluster.hosts[0]!.tell(
+        afterMs === undefined ? { do: 'set', key, value } : { do: 'second', key, value, afterMs },
+      )
       times.push((await seen) - at)
     }
     return times
@@ -45,17 +58,22 @@ export async function singleChanges(cluster: Cluster, count: number, afterMs?: n
 }
 
 /**
- * V8 compiles the code of a change while it runs for the first 2,000 times. A server that works all day has that behind it, so each
- * product makes that many single changes before it is measured.
+ * V8 compiles the code of a change while it runs for the first 2,000 times. A server that works all
+ * day has that behind it, so each product makes that many single changes before it is measured.
  */
 export async function warmUp(cluster: Cluster): Promise<void> {
   const changes = 2000
   await cluster.hosts[0]!.tell({ do: 'change', key: 'Warm', changes, pauseMs: 4 })
 }
 
-/** All participants change so many keys at the same moment. From then until each shows all changes. */
+/**
+ * All participants change so many keys at the same moment. From then until each shows all changes.
+ */
 export async function changeAll(cluster: Cluster, round: number, keys: number): Promise<number> {
-  const [agreedAt, at] = await Promise.all([cluster.agree(round, keys * cluster.hosts.length), cluster.fill(round, keys)])
+  const [agreedAt, at] = await Promise.all([
+    cluster.agree(round, keys * cluster.hosts.length),
+    cluster.fill(round, keys),
+  ])
   return agreedAt - at
 }
 

@@ -64,7 +64,11 @@ export function git(...args: readonly string[]): string | undefined {
 }
 
 function parse() {
-  const [text, list, flag] = [{ type: 'string' }, { type: 'string', multiple: true }, { type: 'boolean', default: false }] as const
+  const [text, list, flag] = [
+    { type: 'string' },
+    { type: 'string', multiple: true },
+    { type: 'boolean', default: false },
+  ] as const
   try {
     return parseArgs({
       options: {
@@ -91,7 +95,9 @@ function parse() {
 }
 
 function known(given: readonly string[], all: readonly string[]): string[] {
-  for (const name of given) if (!all.includes(name)) refuse(`there is no ${JSON.stringify(name)}: use one of ${all.join(', ')}`)
+  for (const name of given)
+    if (!all.includes(name))
+      refuse(`there is no ${JSON.stringify(name)}: use one of ${all.join(', ')}`)
   return [...new Set(given)]
 }
 
@@ -102,17 +108,36 @@ export function readOptions(): Options {
     process.exit()
   }
 
-  function numberOf(option: string, text: string, min: number, max: number, kind = 'whole number'): number {
+  function numberOf(
+    option: string,
+    text: string,
+    min: number,
+    max: number,
+    kind = 'whole number',
+  ): number {
     const isNumber = (kind === 'number' ? /^\d*\.?\d+$/ : /^\d+$/).test(text.trim())
     if (!isNumber || Number(text) < min || Number(text) > max)
       refuse(`--${option} is ${JSON.stringify(text)}: use a ${kind} from ${min} to ${max}`)
     return Number(text)
   }
-  const one = (option: 'keys' | 'seed' | 'heartbeat' | 'rounds', min: number, max: number): number | undefined =>
+  const one = (
+    option: 'keys' | 'seed' | 'heartbeat' | 'rounds',
+    min: number,
+    max: number,
+  ): number | undefined =>
     values[option] === undefined ? undefined : numberOf(option, values[option], min, max)
-  const list = (option: 'nodes' | 'loss' | 'partition', min: number, max: number, kind?: 'number'): number[] | undefined =>
+  const list = (
+    option: 'nodes' | 'loss' | 'partition',
+    min: number,
+    max: number,
+    kind?: 'number',
+  ): number[] | undefined =>
     values[option] && [
-      ...new Set(values[option].flatMap((texts) => texts.split(',')).map((text) => numberOf(option, text, min, max, kind))),
+      ...new Set(
+        values[option]
+          .flatMap((texts) => texts.split(','))
+          .map((text) => numberOf(option, text, min, max, kind)),
+      ),
     ]
 
   const { only, all, product, against, json, out = '.artifacts/bench', readme } = values
@@ -128,20 +153,37 @@ export function readOptions(): Options {
   const usual = names.filter((name) => !slow.includes(name))
   const unnamed = all ? usual : readme ? names : product === undefined ? byDefault : ['versus']
   const chosen = known(only ?? unnamed, names)
-  const size = (['nodes', 'keys', 'loss', 'partition', 'seed', 'heartbeat'] as const).find((option) => values[option] !== undefined)
+  const size = (['nodes', 'keys', 'loss', 'partition', 'seed', 'heartbeat'] as const).find(
+    (option) => values[option] !== undefined,
+  )
   if (size !== undefined && chosen.every((name) => suites[name]!.rows === undefined))
     refuse(`the sizes of ${chosen.join(', ')} are fixed: leave out --${size}`)
   // Without --nodes, the largest cluster of the chosen suites.
-  const largest = chosen.includes('convergence') ? (question.isQuick ? 100 : 200) : chosen.includes('cost') ? 64 : 10
+  const largest = chosen.includes('convergence')
+    ? question.isQuick
+      ? 100
+      : 200
+    : chosen.includes('cost')
+      ? 64
+      : 10
   const nodes = Math.max(...(question.nodes ?? [largest]))
   if (nodes * (question.keys ?? 0) > entriesMax)
-    refuse(`${nodes} nodes with ${question.keys} keys each exceed the limit of ${entriesMax} entries: use fewer --nodes or --keys`)
+    refuse(
+      `${nodes} nodes with ${question.keys} keys each exceed the limit of ${entriesMax} entries: use fewer --nodes or --keys`,
+    )
   if (all && only !== undefined) refuse('--all and --only both choose the suites: leave out one')
-  if (readme && against !== undefined) refuse('--readme writes the figures of this checkout: leave out --against')
+  if (readme && against !== undefined)
+    refuse('--readme writes the figures of this checkout: leave out --against')
   if (readme && git('status', '--porcelain', 'src', 'package-lock.json') !== '')
     refuse('bench/README.md has the figures of one revision: commit the changes in src first')
-  if (against !== undefined && !existsSync(`${against}/src`) && git('cat-file', '-e', '--end-of-options', `${against}:src`) === undefined)
-    refuse(`--against is ${JSON.stringify(against)}: use a git revision, or the directory of another checkout`)
+  if (
+    against !== undefined &&
+    !existsSync(`${against}/src`) &&
+    git('cat-file', '-e', '--end-of-options', `${against}:src`) === undefined
+  )
+    refuse(
+      `--against is ${JSON.stringify(against)}: use a git revision, or the directory of another checkout`,
+    )
 
   return {
     suites: chosen,

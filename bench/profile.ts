@@ -16,7 +16,9 @@ const parts: Readonly<Record<string, RegExp>> = {
 }
 const changes = 20_000
 
-/** The source of each line of a built file. esbuild names each source in a comment before its code. */
+/**
+ * The source of each line of a built file. esbuild names each source in a comment before its code.
+ */
 function sourcesOf(built: string): string[] {
   let source = ''
   return readFileSync(built, 'utf8')
@@ -24,11 +26,17 @@ function sourcesOf(built: string): string[] {
     .map((line) => (source = /^\/\/ (\S*(?:node_modules|src)\/\S+)$/.exec(line)?.[1] ?? source))
 }
 
-/** The share of each part in the samples that are not idle. A function of Node.js counts for the part that called it. */
+/**
+ * The share of each part in the samples that are not idle. A function of Node.js counts for the
+ * part that called it.
+ */
 function sharesOf({ nodes }: Profiler.Profile, built: string): Map<string, number> {
   const [sources, byId] = [sourcesOf(built), new Map(nodes.map((node) => [node.id, node]))]
   const counts = new Map(Object.keys(parts).map((part) => [part, 0]))
-  function count({ callFrame, hitCount = 0, children = [] }: Profiler.ProfileNode, caller: string): void {
+  function count(
+    { callFrame, hitCount = 0, children = [] }: Profiler.ProfileNode,
+    caller: string,
+  ): void {
     const { functionName, url, lineNumber } = callFrame
     if (functionName === '(idle)') return
     const source = url.endsWith(built)
@@ -46,7 +54,8 @@ function sharesOf({ nodes }: Profiler.Profile, built: string): Map<string, numbe
 }
 
 export const profile: Suite = {
-  title: "One of 2 nodes sets 100,000 new keys, in bursts of 20,000. The samples of V8's profiler in the main thread of each",
+  title:
+    "One of 2 nodes sets 100,000 new keys, in bursts of 20,000. The samples of V8's profiler in the main thread of each",
   async run(bench) {
     await withNodes(bench, 2, async (cluster) => {
       for (let burst = 0; burst < 7; burst += 1) {
@@ -56,7 +65,8 @@ export const profile: Suite = {
       }
       for (const [index, column] of ['writer (%)', 'reader (%)'].entries()) {
         const answer = await cluster.hosts[index]!.tell({ do: 'profile' })
-        for (const [part, share] of sharesOf(answer.profile!, bench.lampfield)) bench.add(column, part, 100 * share)
+        for (const [part, share] of sharesOf(answer.profile!, bench.lampfield))
+          bench.add(column, part, 100 * share)
       }
     })
   },

@@ -1,4 +1,7 @@
-/** How long real nodes take to converge after each kind of event. They run on the loopback interface, so this needs only Node.js. */
+/**
+ * How long real nodes take to converge after each kind of event. They run on the loopback
+ * interface, so this needs only Node.js.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from './cluster.ts'
 import { LoopbackHost } from './host.ts'
@@ -27,7 +30,8 @@ export const real: Suite = {
   rows: () => Object.values(rows),
   async run(bench) {
     const { count, keys } = sizesOf(bench.question)
-    if (count > nodesMax) return bench.leaveOut('real', `it runs at most ${nodesMax} nodes: --only cost runs more`)
+    if (count > nodesMax)
+      return bench.leaveOut('real', `it runs at most ${nodesMax} nodes: --only cost runs more`)
     bench.progress(rows.single)
     const hosts = await Promise.all(Array.from({ length: count }, () => LoopbackHost.open()))
     const cluster = new Cluster('Lampfield', bench.lampfield, hosts)
@@ -67,7 +71,10 @@ export const real: Suite = {
       const [dropped, killedAt] = [cluster.agree(round, last * keys, others), hosts[last]!.kill()]
       bench.add(measure, rows.crash, (await dropped) - killedAt)
       const startedAt = await cluster.join(last)
-      const [agreedAt] = await Promise.all([cluster.agree(round, count * keys), cluster.fill(round, keys, [last])])
+      const [agreedAt] = await Promise.all([
+        cluster.agree(round, count * keys),
+        cluster.fill(round, keys, [last]),
+      ])
       joinsMs.push(agreedAt - startedAt)
     }
     bench.progress(rows.join)

@@ -17,7 +17,11 @@ export interface Result {
   readonly leftOut: Map<string, string>
 }
 
-const networks = { simulated: 'Simulated clock and network', loopback: 'Real nodes on loopback', namespaces: 'Real, in network namespaces' }
+const networks = {
+  simulated: 'Simulated clock and network',
+  loopback: 'Real nodes on loopback',
+  namespaces: 'Real, in network namespaces',
+}
 
 /** It has no samples yet. */
 export function resultOf(name: string, suite: Suite, question: Question): Result {
@@ -31,19 +35,28 @@ export const dataOf = ({ name, title, network, figures, leftOut }: Result): obje
   name,
   title,
   network,
-  figures: Object.fromEntries([...figures].map(([measure, rows]) => [measure, Object.fromEntries(rows)])),
+  figures: Object.fromEntries(
+    [...figures].map(([measure, rows]) => [measure, Object.fromEntries(rows)]),
+  ),
   leftOut: Object.fromEntries(leftOut),
 })
 
-const rowsOf = ({ figures }: Result): string[] => [...new Set([...figures.values()].flatMap((rows) => [...rows.keys()]))]
+const rowsOf = ({ figures }: Result): string[] => [
+  ...new Set([...figures.values()].flatMap((rows) => [...rows.keys()])),
+]
 
 const quantile = (samples: readonly number[], part: number): number =>
   [...samples].sort((a, b) => a - b)[Math.floor(samples.length * part)]!
 
 const format = (value: number): string =>
-  value >= 1000 ? Math.round(value).toLocaleString('en') : String(Number(value.toPrecision(value < 100 ? 2 : 3)))
+  value >= 1000
+    ? Math.round(value).toLocaleString('en')
+    : String(Number(value.toPrecision(value < 100 ? 2 : 3)))
 
-/** The median and the spread: of many samples from the 5th to the 95th percentile, of few from the least to the most. */
+/**
+ * The median and the spread: of many samples from the 5th to the 95th percentile, of few from the
+ * least to the most.
+ */
 function summary(samples: readonly number[] = []): string {
   if (samples.length === 0) return '-'
   const [low, median, high] = [0.05, 0.5, 0.95].map((part) => format(quantile(samples, part)))
@@ -66,8 +79,11 @@ function cellsOf(result: Result): string[][] {
 /** A table in Markdown, which is also readable in a terminal. */
 export function tableOf(result: Result): string {
   const [head = [], ...body] = cellsOf(result)
-  const widths = head.map((_, column) => Math.max(3, ...[head, ...body].map((row) => row[column]!.length)))
-  const line = (cells: readonly string[]): string => `| ${cells.map((cell, column) => cell.padEnd(widths[column]!)).join(' | ')} |`
+  const widths = head.map((_, column) =>
+    Math.max(3, ...[head, ...body].map((row) => row[column]!.length)),
+  )
+  const line = (cells: readonly string[]): string =>
+    `| ${cells.map((cell, column) => cell.padEnd(widths[column]!)).join(' | ')} |`
   return [line(head), line(widths.map((width) => '-'.repeat(width))), ...body.map(line)].join('\n')
 }
 
@@ -87,7 +103,10 @@ export class RowPrinter {
     const cells = body.find(([name]) => name === row)
     if (cells === undefined) return []
     const stepOf = (number: number): string => `step ${number} of ${this.stepCount}`
-    const widths = [stepOf(this.stepCount).length, Math.max(...this.rows.map(({ length }) => length))]
+    const widths = [
+      stepOf(this.stepCount).length,
+      Math.max(...this.rows.map(({ length }) => length)),
+    ]
     widths.push(...head.slice(1).map(({ length }) => Math.max(length, 22)))
     const line = (texts: readonly string[]): string =>
       texts
@@ -100,15 +119,24 @@ export class RowPrinter {
 }
 
 /** For HTML and SVG. A row can have the name of a directory. */
-const escaped = (content: string): string => content.replaceAll(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`)
+const escaped = (content: string): string =>
+  content.replaceAll(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`)
 
 /** One file, which needs no other and runs no script. */
 export function pageOf(results: readonly Result[], machine: string): string {
   const tag = (name: string, content: string): string => `<${name}>${escaped(content)}</${name}>`
   const sections = results.flatMap((result) => {
-    const rows = cellsOf(result).map((cells, index) => `<tr>${cells.map((cell) => tag(index === 0 ? 'th' : 'td', cell)).join('')}</tr>`)
+    const rows = cellsOf(result).map(
+      (cells, index) =>
+        `<tr>${cells.map((cell) => tag(index === 0 ? 'th' : 'td', cell)).join('')}</tr>`,
+    )
     const figures = result.figures.size > 0 ? ['<table>', ...rows, '</table>', plotOf(result)] : []
-    return [tag('h2', result.name), tag('p', `${result.title}.`), ...figures, ...leftOutOf(result).map((sentence) => tag('p', sentence))]
+    return [
+      tag('h2', result.name),
+      tag('p', `${result.title}.`),
+      ...figures,
+      ...leftOutOf(result).map((sentence) => tag('p', sentence)),
+    ]
   })
   return `<!doctype html>
 <html lang="en">
@@ -136,23 +164,38 @@ const dotsAt = (points: readonly (readonly [x: number, y: number])[]): string =>
 const svg = (width: number, height: number, parts: readonly string[]): string =>
   `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="13" fill="#808080">\n${parts.join('\n')}\n</svg>\n`
 
-/** One panel for each measure. Each sample is a dot, and the median has its value. Readable on light and dark pages. */
-export const plotOf = (result: Result): string => (result.isCurve ? curvesOf(result) : stripsOf(result))
+/**
+ * One panel for each measure. Each sample is a dot, and the median has its value. Readable on light
+ * and dark pages.
+ */
+export const plotOf = (result: Result): string =>
+  result.isCurve ? curvesOf(result) : stripsOf(result)
 
-/** Rows from left to right at equal distances, values from 0 up. Rows of another checkout make a second line. */
+/**
+ * Rows from left to right at equal distances, values from 0 up. Rows of another checkout make a
+ * second line.
+ */
 function curvesOf({ figures }: Result): string {
   const [width, height, margin] = [440, 230, 45]
   const parts = [...figures].flatMap(([measure, rows], panel) => {
     const [left, top] = [(panel % 2) * width, Math.floor(panel / 2) * height]
-    const [pointOf, checkoutOf] = [(row: string) => row.replace(/ \(.*/, ''), (row: string) => /\(.*/.exec(row)?.[0]]
+    const [pointOf, checkoutOf] = [
+      (row: string) => row.replace(/ \(.*/, ''),
+      (row: string) => /\(.*/.exec(row)?.[0],
+    ]
     const points = [...new Set([...rows.keys()].map(pointOf))]
     const most = Math.max(...[...rows.values()].flat(), Number.MIN_VALUE)
     const x = (row: string): number =>
-      left + margin + (points.indexOf(pointOf(row)) * (width - 2 * margin)) / Math.max(1, points.length - 1)
-    const y = (value: number): number => top + height - margin - (value / most) * (height - 2 * margin - 10)
+      left +
+      margin +
+      (points.indexOf(pointOf(row)) * (width - 2 * margin)) / Math.max(1, points.length - 1)
+    const y = (value: number): number =>
+      top + height - margin - (value / most) * (height - 2 * margin - 10)
     const lines = [...new Set([...rows.keys()].map(checkoutOf))].map((checkout) => {
       const path = [...rows].flatMap(([row, samples]) =>
-        checkoutOf(row) === checkout ? `${x(row).toFixed(1)} ${y(quantile(samples, 0.5)).toFixed(1)}` : [],
+        checkoutOf(row) === checkout
+          ? `${x(row).toFixed(1)} ${y(quantile(samples, 0.5)).toFixed(1)}`
+          : [],
       )
       return `<path d="M${path.join('L')}" fill="none" stroke="${checkout === undefined ? '#d97706' : '#888'}" stroke-width="2"/>`
     })
@@ -179,8 +222,12 @@ function stripsOf(result: Result): string {
     const all = [...samples.values()].flat().map((value) => Math.log10(Math.max(value, 0.01)))
     const [low, high] = [Math.min(...all) - 0.1, Math.max(...all) + 0.5]
     const start = left + column * (panel + gap)
-    const x = (value: number): number => start + ((Math.log10(Math.max(value, 0.01)) - low) / (high - low)) * panel
-    parts.push(text(start, 22, measure), `<path d="M${start} ${top}v${rows.length * height}" stroke="#888"/>`)
+    const x = (value: number): number =>
+      start + ((Math.log10(Math.max(value, 0.01)) - low) / (high - low)) * panel
+    parts.push(
+      text(start, 22, measure),
+      `<path d="M${start} ${top}v${rows.length * height}" stroke="#888"/>`,
+    )
     for (const [index, row] of rows.entries()) {
       const values = samples.get(row)
       if (values === undefined) continue
@@ -194,20 +241,32 @@ function stripsOf(result: Result): string {
   return svg(left + result.figures.size * (panel + gap), top + rows.length * height + 10, parts)
 }
 
-export const leftOutOf = ({ leftOut }: Result): string[] => [...leftOut].map(([name, reason]) => `Left out: ${name}, because ${reason}.`)
+export const leftOutOf = ({ leftOut }: Result): string[] =>
+  [...leftOut].map(([name, reason]) => `Left out: ${name}, because ${reason}.`)
 
-/** Replaces the section of a suite in bench/README.md. The comparison also gives README.md its headline. */
+/**
+ * Replaces the section of a suite in bench/README.md. The comparison also gives README.md its
+ * headline.
+ */
 export function writeReadme(result: Result, machine: string): void {
   const { name, title, isCurve } = result
-  const plot = isCurve || name === 'versus' ? [`![The same figures with all samples](plots/${name}.svg)`] : []
+  const plot =
+    isCurve || name === 'versus' ? [`![The same figures with all samples](plots/${name}.svg)`] : []
   if (plot.length > 0) writeFileSync(`bench/plots/${name}.svg`, plotOf(result))
-  writeBetweenMarks('bench/README.md', name, [`${title}.`, tableOf(result), ...plot, ...leftOutOf(result), `${machine}.`])
+  writeBetweenMarks('bench/README.md', name, [
+    `${title}.`,
+    tableOf(result),
+    ...plot,
+    ...leftOutOf(result),
+    `${machine}.`,
+  ])
   if (name === 'versus') writeBetweenMarks('README.md', 'bench', [headlineOf(result)])
   execFileSync('npx', ['oxfmt', 'README.md', 'bench/README.md'])
 }
 
 function headlineOf({ figures }: Result): string {
-  const median = (measure: string): string => format(quantile(figures.get(measure)!.get('Lampfield')!, 0.5))
+  const median = (measure: string): string =>
+    format(quantile(figures.get(measure)!.get('Lampfield')!, 0.5))
   return (
     `With three nodes on one machine, a change reaches all in ${median('single change (ms)')} ms, ` +
     `a burst runs at ${median('changes per second, 20,000 at once')} changes a second,\n` +
@@ -219,6 +278,9 @@ function writeBetweenMarks(file: string, name: string, paragraphs: readonly stri
   const marks = new RegExp(`(<!-- ${name} -->\\n)[^]*(<!-- /${name} -->)`)
   writeFileSync(
     file,
-    readFileSync(file, 'utf8').replace(marks, (_, begin: string, end: string) => `${begin}\n${paragraphs.join('\n\n')}\n\n${end}`),
+    readFileSync(file, 'utf8').replace(
+      marks,
+      (_, begin: string, end: string) => `${begin}\n${paragraphs.join('\n\n')}\n\n${end}`,
+    ),
   )
 }

@@ -1,4 +1,7 @@
-/** Runs one suite once, in a process of its own, and reports to `main.ts`. So Ctrl-C need not wait for the suite. */
+/**
+ * Runs one suite once, in a process of its own, and reports to `main.ts`. So Ctrl-C need not wait
+ * for the suite.
+ */
 import { prepareNamespaces } from './host.ts'
 import { products } from './products.ts'
 import type { Question } from './suite.ts'
@@ -12,7 +15,12 @@ export interface Job {
 }
 
 export type Report =
-  | { readonly is: 'samples'; readonly measure: string; readonly row: string; readonly samples: readonly number[] }
+  | {
+      readonly is: 'samples'
+      readonly measure: string
+      readonly row: string
+      readonly samples: readonly number[]
+    }
   | { readonly is: 'progress'; readonly text: string }
   | { readonly is: 'left out'; readonly what: string; readonly reason: string }
   | { readonly is: 'end'; readonly error?: string }

@@ -14,7 +14,10 @@ export const scale: Suite = {
     for (const count of [1, 3, 16, 30]) {
       const row = `${count} ${count === 1 ? 'node' : 'nodes'}`
       bench.progress(row)
-      const [cluster, startedAt] = [new Cluster('Lampfield', bench.lampfield, NamespaceHost.several(count)), performance.now()]
+      const [cluster, startedAt] = [
+        new Cluster('Lampfield', bench.lampfield, NamespaceHost.several(count)),
+        performance.now(),
+      ]
       try {
         await cluster.start()
         const startMs = performance.now() - startedAt
@@ -23,12 +26,23 @@ export const scale: Suite = {
         if (count > 1) {
           bench.add('start until all see all (s)', row, startMs / 1000)
           bench.add('suspicions', row, await cluster.total('suspicions'))
-          bench.add('handshakes beyond one for each pair', row, (await cluster.total('accepted')) - (count * (count - 1)) / 2)
+          bench.add(
+            'handshakes beyond one for each pair',
+            row,
+            (await cluster.total('accepted')) - (count * (count - 1)) / 2,
+          )
           for (let round = 0; round < 5; round += 1) {
-            const write = (index: number) => ({ do: 'write', changes: 10, keys: 10, first: 10 * (round * count + index) }) as const
+            const write = (index: number) =>
+              ({ do: 'write', changes: 10, keys: 10, first: 10 * (round * count + index) }) as const
             const equal = cluster.count(10 * count * (round + 1))
-            const written = await Promise.all(cluster.hosts.map((host, index) => host.tell(write(index))))
-            bench.add('until all are equal (ms)', row, (await equal) - Math.min(...written.map(({ at }) => at)))
+            const written = await Promise.all(
+              cluster.hosts.map((host, index) => host.tell(write(index))),
+            )
+            bench.add(
+              'until all are equal (ms)',
+              row,
+              (await equal) - Math.min(...written.map(({ at }) => at)),
+            )
             await sleep(500)
           }
         }
@@ -38,9 +52,17 @@ export const scale: Suite = {
           await sleep(idleMs)
           for (const [index, { at, cpuMs, sentBytes }] of (await cluster.usages()).entries()) {
             const ms = at - before[index]!.at
-            bench.add('idle: processor (% of a core)', row, ((cpuMs - before[index]!.cpuMs) / ms) * 100)
+            bench.add(
+              'idle: processor (% of a core)',
+              row,
+              ((cpuMs - before[index]!.cpuMs) / ms) * 100,
+            )
             if (count > 1)
-              bench.add('idle: sent by a node, with all headers (kbit/s)', row, (8 * (sentBytes - before[index]!.sentBytes)) / ms)
+              bench.add(
+                'idle: sent by a node, with all headers (kbit/s)',
+                row,
+                (8 * (sentBytes - before[index]!.sentBytes)) / ms,
+              )
           }
         }
       } catch (error) {

@@ -1,6 +1,9 @@
 import type { Product } from './products/product.ts'
 
-/** The sizes that the user gave. A curve has a point for each value of its own list, and takes the first value of the others. */
+/**
+ * The sizes that the user gave. A curve has a point for each value of its own list, and takes the
+ * first value of the others.
+ */
 export interface Question {
   readonly nodes?: readonly number[]
   /** That each node changes. */
@@ -22,7 +25,9 @@ export interface Bench {
   readonly question: Question
   /** Measures have their unit in brackets. */
   add(measure: string, row: string, ...samples: readonly number[]): void
-  /** Says what begins now. A suite that lists its `rows` calls it once before each, with its name. */
+  /**
+   * Says what begins now. A suite that lists its `rows` calls it once before each, with its name.
+   */
   progress(text: string): void
   /** A product or a row that cannot be measured. */
   leaveOut(what: string, reason: string): void

@@ -32,7 +32,11 @@ export const suites: Readonly<Record<string, Suite>> = {
         let first = 0
         for (const changes of [1000, 20_000, 20_000, 20_000]) {
           bench.progress(`${group(changes)} changes`)
-          bench.add('changes per second', `${group(changes)} keys`, await storm(cluster, changes, first))
+          bench.add(
+            'changes per second',
+            `${group(changes)} keys`,
+            await storm(cluster, changes, first),
+          )
           first += changes
         }
       })
@@ -66,7 +70,8 @@ export const suites: Readonly<Record<string, Suite>> = {
     async run(bench) {
       await withNodes(bench, 3, async (cluster) => {
         const changes = 100
-        // The result depends on where in an attempt to connect the partition ends. An attempt lasts 1.5 s.
+        // The result depends on where in an attempt to connect the partition ends. An attempt lasts
+        // 1.5 s.
         for (let [keys, longerMs] = [0, 0]; longerMs < 1500; keys += 2 * changes, longerMs += 200) {
           bench.progress(`${changes} changes on each side`)
           cluster.hosts[2]!.plug(false)
@@ -76,11 +81,20 @@ export const suites: Readonly<Record<string, Suite>> = {
             cluster.expect('Node/1', undefined, [2]),
           ])
           await cluster.hosts[0]!.tell({ do: 'write', changes, keys: changes, first: keys })
-          await cluster.hosts[2]!.tell({ do: 'write', changes, keys: changes, first: keys + changes })
+          await cluster.hosts[2]!.tell({
+            do: 'write',
+            changes,
+            keys: changes,
+            first: keys + changes,
+          })
           await cluster.count(keys + changes)
           await sleep(longerMs)
           const at = cluster.hosts[2]!.plug(true)
-          bench.add('equal again (ms)', `${changes} changes on each side`, (await cluster.count(keys + 2 * changes)) - at)
+          bench.add(
+            'equal again (ms)',
+            `${changes} changes on each side`,
+            (await cluster.count(keys + 2 * changes)) - at,
+          )
           await cluster.meet()
         }
       })
@@ -101,8 +115,15 @@ export const suites: Readonly<Record<string, Suite>> = {
             for (let count = 0; count < 3; count += 1) {
               await sleep(restMs)
               const startedAt = await cluster.join(2)
-              const [completeAt, contactAt] = await Promise.all([cluster.count(keys, [2]), cluster.expect('Contact', 'INUSE', [2])])
-              bench.add('from its first contact (ms)', `${group(keys)} entries`, completeAt - contactAt)
+              const [completeAt, contactAt] = await Promise.all([
+                cluster.count(keys, [2]),
+                cluster.expect('Contact', 'INUSE', [2]),
+              ])
+              bench.add(
+                'from its first contact (ms)',
+                `${group(keys)} entries`,
+                completeAt - contactAt,
+              )
               bench.add('from its start (ms)', `${group(keys)} entries`, completeAt - startedAt)
               cluster.hosts[2]!.kill()
             }
@@ -129,14 +150,19 @@ export const suites: Readonly<Record<string, Suite>> = {
           await cluster.expect('Last', 'BUSY', [1])
           await sleep(3000)
           const { heapBytes: after } = await reader!.tell({ do: 'heap' })
-          bench.add('heap (MB)', `${group(changes)} changes of ${group(keys)} keys`, (after! - before!) / 1e6)
+          bench.add(
+            'heap (MB)',
+            `${group(changes)} changes of ${group(keys)} keys`,
+            (after! - before!) / 1e6,
+          )
         })
       }
     },
   },
 
   names: {
-    title: 'One of 3 nodes sets and deletes keys that never return. The largest heap of a node, after a garbage collection',
+    title:
+      'One of 3 nodes sets and deletes keys that never return. The largest heap of a node, after a garbage collection',
     async run(bench) {
       await withNodes(bench, 3, async (cluster) => {
         const [writer] = cluster.hosts
@@ -149,7 +175,11 @@ export const suites: Readonly<Record<string, Suite>> = {
           await cluster.expect(`After/${names}`, 'BUSY', [1, 2])
           await sleep(3000)
           const usages = await Promise.all(cluster.hosts.map((host) => host.tell({ do: 'heap' })))
-          bench.add('whole heap (MB)', `after ${group(names)} deleted keys`, Math.max(...usages.map(({ heapBytes }) => heapBytes!)) / 1e6)
+          bench.add(
+            'whole heap (MB)',
+            `after ${group(names)} deleted keys`,
+            Math.max(...usages.map(({ heapBytes }) => heapBytes!)) / 1e6,
+          )
         }
       })
     },

@@ -9,7 +9,11 @@ import type { Question, Suite } from './suite.ts'
 const nodesMax = 16
 const rounds = 21
 
-const sizesOf = ({ nodes, keys = 10, lossPercent = [0, 1, 5, 20] }: Question) => ({ count: nodes?.[0] ?? 5, keys, lossPercent })
+const sizesOf = ({ nodes, keys = 10, lossPercent = [0, 1, 5, 20] }: Question) => ({
+  count: nodes?.[0] ?? 5,
+  keys,
+  lossPercent,
+})
 const rowOf = (percent: number): string => `${percent} % loss`
 
 export const tcpLoss: Suite = {
@@ -41,7 +45,8 @@ export const tcpLoss: Suite = {
           timesMs.push(await changeAll(cluster, round, keys))
         }
         const packets = hosts.map((host) => host.packets)
-        const sum = (what: 'arrived' | 'dropped'): number => packets.reduce((total, each) => total + each[what], 0)
+        const sum = (what: 'arrived' | 'dropped'): number =>
+          packets.reduce((total, each) => total + each[what], 0)
         bench.add('time to converge (ms)', row, ...timesMs)
         bench.add('packets dropped (%)', row, (100 * sum('dropped')) / sum('arrived'))
         bench.add('suspicions', row, await cluster.total('suspicions'))

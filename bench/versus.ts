@@ -32,7 +32,9 @@ export const versus: Suite = {
       })
       if (!product.reportsDeath) continue
       bench.progress(`${name}, cable pulled`)
-      await withProduct(bench, name, async (cluster) => bench.add('silent host noticed (ms)', name, await loss(cluster, false)))
+      await withProduct(bench, name, async (cluster) =>
+        bench.add('silent host noticed (ms)', name, await loss(cluster, false)),
+      )
     }
   },
 }
@@ -40,9 +42,18 @@ export const versus: Suite = {
 /** The row of another checkout has its path in brackets. */
 const productOf = (row: string) => products[row.replace(/ \(.*/, '')]
 
-/** Three participants of a product, and its server if it has one. A product that fails is left out with the reason. */
-async function withProduct(bench: Bench, name: string, measure: (cluster: Cluster) => Promise<void>): Promise<void> {
-  const cluster = new Cluster(name, bench.lampfield, NamespaceHost.several(3), { hasServer: products[name]?.serve !== undefined })
+/**
+ * Three participants of a product, and its server if it has one. A product that fails is left out
+ * with the reason.
+ */
+async function withProduct(
+  bench: Bench,
+  name: string,
+  measure: (cluster: Cluster) => Promise<void>,
+): Promise<void> {
+  const cluster = new Cluster(name, bench.lampfield, NamespaceHost.several(3), {
+    hasServer: products[name]?.serve !== undefined,
+  })
   try {
     await cluster.start()
     await sleep(restMs)
@@ -53,25 +64,42 @@ async function withProduct(bench: Bench, name: string, measure: (cluster: Cluste
   await cluster.stop()
 }
 
-/** All products get the same bursts. Some lose changes of a large one, so the large ones come last. */
+/**
+ * All products get the same bursts. Some lose changes of a large one, so the large ones come last.
+ */
 async function bursts(bench: Bench, cluster: Cluster, name: string): Promise<void> {
   let first = 0
   for (const { changes, warming, measured } of sizes) {
     const [size, endMs] = [`${group(changes)} at once`, performance.now() + burstMs]
     const samples: { perSecond: number; microseconds: number }[] = []
-    for (; samples.length < warming + measured && (samples.length < 3 || performance.now() < endMs); first += changes) {
+    for (
+      ;
+      samples.length < warming + measured && (samples.length < 3 || performance.now() < endMs);
+      first += changes
+    ) {
       await sleep(changes / 100 + 30)
       const beforeMs = cpuMs()
-      const perSecond = await Promise.race([storm(cluster, changes, first), sleep(burstMs, undefined)])
+      const perSecond = await Promise.race([
+        storm(cluster, changes, first),
+        sleep(burstMs, undefined),
+      ])
       if (perSecond === undefined)
-        return bench.leaveOut(`${name}, ${size}`, `not all participants showed all changes within ${burstMs / 1000} s`)
+        return bench.leaveOut(
+          `${name}, ${size}`,
+          `not all participants showed all changes within ${burstMs / 1000} s`,
+        )
       samples.push({ perSecond, microseconds: (1000 * (cpuMs() - beforeMs)) / changes })
     }
     const warm = samples.slice(-Math.min(measured, samples.length - 1))
-    if (changes < 1000) bench.add(`${size} (ms)`, name, ...warm.map(({ perSecond }) => (1000 * changes) / perSecond))
+    if (changes < 1000)
+      bench.add(`${size} (ms)`, name, ...warm.map(({ perSecond }) => (1000 * changes) / perSecond))
     else {
       bench.add(`changes per second, ${size}`, name, ...warm.map(({ perSecond }) => perSecond))
-      bench.add('processor time for one of these (µs)', name, ...warm.map(({ microseconds }) => microseconds))
+      bench.add(
+        'processor time for one of these (µs)',
+        name,
+        ...warm.map(({ microseconds }) => microseconds),
+      )
     }
   }
 }

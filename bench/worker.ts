@@ -1,4 +1,7 @@
-/** A participant of any product, in a process of its own. It answers each command of the bench, and notes when it sees a value. */
+/**
+ * A participant of any product, in a process of its own. It answers each command of the bench, and
+ * notes when it sees a value.
+ */
 import { subscribe } from 'node:diagnostics_channel'
 import { readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
@@ -12,12 +15,33 @@ export type Command =
   | { readonly do: 'serve' | 'join'; readonly product: string; readonly place: Place }
   | { readonly do: 'set'; readonly key: string; readonly value: string }
   /** Sets another key first, as a call does. */
-  | { readonly do: 'second'; readonly key: string; readonly value: string; readonly afterMs: number }
+  | {
+      readonly do: 'second'
+      readonly key: string
+      readonly value: string
+      readonly afterMs: number
+    }
   /** Changes one key again and again, with a pause after each change. */
-  | { readonly do: 'change'; readonly key: string; readonly changes: number; readonly pauseMs: number }
-  /** Changes the keys `Storm/<first>`, `Storm/<first + 1>` and so on in turn, in batches that leave time for other work. */
-  | { readonly do: 'write'; readonly changes: number; readonly keys: number; readonly first: number }
-  /** Sets and withdraws the keys `Call/<first>`, `Call/<first + 1>` and so on. Only Lampfield withdraws keys here. */
+  | {
+      readonly do: 'change'
+      readonly key: string
+      readonly changes: number
+      readonly pauseMs: number
+    }
+  /**
+   * Changes the keys `Storm/<first>`, `Storm/<first + 1>` and so on in turn, in batches that leave
+   * time for other work.
+   */
+  | {
+      readonly do: 'write'
+      readonly changes: number
+      readonly keys: number
+      readonly first: number
+    }
+  /**
+   * Sets and withdraws the keys `Call/<first>`, `Call/<first + 1>` and so on. Only Lampfield
+   * withdraws keys here.
+   */
   | { readonly do: 'call'; readonly calls: number; readonly first: number }
   /** Gives the keys `Round/<first>`, `Round/<first + 1>` and so on the value of a round. */
   | { readonly do: 'fill'; readonly round: number; readonly keys: number; readonly first: number }
@@ -41,7 +65,9 @@ export interface Answer {
   readonly profile?: Profiler.Profile
   /** What the host has sent, with all headers. */
   readonly sentBytes?: number
-  /** How many TCP connections the host has accepted, and how many ends of connections it has now. */
+  /**
+   * How many TCP connections the host has accepted, and how many ends of connections it has now.
+   */
   readonly accepted?: number
   readonly connections?: number
   /** How often a value has disappeared, and how often a member was suspected. */
@@ -59,7 +85,10 @@ const now = (): number => Number(process.hrtime.bigint()) / 1e6
 let publish: Publish
 let profiler: Session | undefined
 const values = new Map<string, { readonly value: string | undefined; readonly at: number }>()
-/** Whether a key of a storm has been seen. A byte for each, so that the heap holds only what the product needs. */
+/**
+ * Whether a key of a storm has been seen. A byte for each, so that the heap holds only what the
+ * product needs.
+ */
 const known = new Uint8Array(1_000_000)
 let knownCount = 0
 /** How many of the keys that `fill` sets have each value. */
@@ -91,9 +120,13 @@ function seen(key: string, value: string | undefined): void {
 const until = (isMet: () => boolean): Promise<number> =>
   new Promise((resolve) => (isMet() ? resolve(now()) : waiting.push({ isMet, resolve })))
 
-/** All TCP sockets of this process. During a partition each is reset, before it has carried a byte if it is new. */
+/**
+ * All TCP sockets of this process. During a partition each is reset, before it has carried a byte
+ * if it is new.
+ */
 const firewall = { isPlugged: true, sockets: new Set<Socket>() }
-const reset = (socket: Socket): void => void socket.on('error', () => {}).destroy(new Error('network partition'))
+const reset = (socket: Socket): void =>
+  void socket.on('error', () => {}).destroy(new Error('network partition'))
 
 function onSocket(message: unknown): void {
   const { socket } = message as { socket: Socket }
@@ -142,9 +175,11 @@ async function run(command: Command): Promise<Partial<Answer>> {
       // Each key lives long enough for the others to see it.
       const atOnce = 200
       for (let first = command.first; first < command.first + command.calls; first += atOnce) {
-        for (let number = first; number < first + atOnce; number += 1) publish(`${call}${number}`, 'INUSE')
+        for (let number = first; number < first + atOnce; number += 1)
+          publish(`${call}${number}`, 'INUSE')
         await sleep(11)
-        for (let number = first; number < first + atOnce; number += 1) publish(`${call}${number}`, '')
+        for (let number = first; number < first + atOnce; number += 1)
+          publish(`${call}${number}`, '')
       }
       return {}
     }
@@ -174,9 +209,18 @@ async function run(command: Command): Promise<Partial<Answer>> {
       const cards = readFileSync('/proc/net/dev', 'utf8')
         .split('\n')
         .filter((line) => /eth0|line|lo:/.test(line))
-      const sentBytes = cards.reduce((sum, line) => sum + Number(line.split(/[:\s]+/).filter(Boolean)[9]), 0)
+      const sentBytes = cards.reduce(
+        (sum, line) => sum + Number(line.split(/[:\s]+/).filter(Boolean)[9]),
+        0,
+      )
       const tcp = /^Tcp: \d.*/m.exec(readFileSync('/proc/net/snmp', 'utf8'))![0].split(' ')
-      return { cpuMs: (user + system) / 1000, sentBytes, accepted: Number(tcp[6]), connections: Number(tcp[9]), ...counts }
+      return {
+        cpuMs: (user + system) / 1000,
+        sentBytes,
+        accepted: Number(tcp[6]),
+        connections: Number(tcp[9]),
+        ...counts,
+      }
     }
     case 'profile': {
       if (profiler !== undefined) return profiler.post('Profiler.stop')
@@ -193,7 +237,8 @@ async function run(command: Command): Promise<Partial<Answer>> {
   }
 }
 
-if (process.argv.includes('--firewall')) for (const name of ['net.client.socket', 'net.server.socket']) subscribe(name, onSocket)
+if (process.argv.includes('--firewall'))
+  for (const name of ['net.client.socket', 'net.server.socket']) subscribe(name, onSocket)
 process.on('message', ({ id, command }: { id: number; command: Command }) => {
   void run(command).then(
     (answer) => process.send!({ id, answer: { at: now(), ...answer } }),

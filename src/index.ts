@@ -1,5 +1,6 @@
 /**
- * Lampfield shares the state of devices and mailboxes between the servers of a cluster, without a broker.
+ * Lampfield shares the state of devices and mailboxes between the servers of a cluster, without a
+ * broker.
  *
  * @packageDocumentation
  */

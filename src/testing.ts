@@ -1,5 +1,6 @@
 /**
- * For the tests of programs that use Lampfield: whole clusters in virtual time. It needs no test runner.
+ * For the tests of programs that use Lampfield: whole clusters in virtual time. It needs no test
+ * runner.
  *
  * @packageDocumentation
  */

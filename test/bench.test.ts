@@ -14,14 +14,31 @@ const page = (): string => readFileSync(join(directory, 'index.html'), 'utf8')
 
 interface Output {
   readonly isComplete: boolean
-  readonly suites: readonly { name: string; network: string; figures: Record<string, Record<string, number[]>>; leftOut: object }[]
+  readonly suites: readonly {
+    name: string
+    network: string
+    figures: Record<string, Record<string, number[]>>
+    leftOut: object
+  }[]
 }
 
-/** All processes of the bench share its standard error. So `code` is set only when none of them is left. */
+/**
+ * All processes of the bench share its standard error. So `code` is set only when none of them is
+ * left.
+ */
 function bench(args: string) {
   const command = `exec ${scripts.bench} --json --out "$PATH" ${args}`
-  const child = spawn('/bin/sh', ['-c', command], { cwd: root, env: { PATH: directory }, detached: true })
-  const run = { out: '', err: '', code: undefined as number | null | undefined, pressCtrlC: () => process.kill(-child.pid!, 'SIGINT') }
+  const child = spawn('/bin/sh', ['-c', command], {
+    cwd: root,
+    env: { PATH: directory },
+    detached: true,
+  })
+  const run = {
+    out: '',
+    err: '',
+    code: undefined as number | null | undefined,
+    pressCtrlC: () => process.kill(-child.pid!, 'SIGINT'),
+  }
   child.stdout.on('data', (data: Buffer) => (run.out += data.toString()))
   child.stderr.on('data', (data: Buffer) => (run.err += data.toString()))
   child.on('close', (code) => (run.code = code))
@@ -29,21 +46,34 @@ function bench(args: string) {
   return run
 }
 
-const timesOf = ({ figures }: Output['suites'][number]): Record<string, number[]> => figures['time to converge (ms)'] ?? {}
+const timesOf = ({ figures }: Output['suites'][number]): Record<string, number[]> =>
+  figures['time to converge (ms)'] ?? {}
 
 test('by default it measures the convergence of real and of simulated nodes, in the sizes that it is given', async () => {
   const run = bench('--nodes 2 --keys 5 --loss 0,5 --partition 2')
   await until(() => run.code !== undefined, 240_000)
-  expect(run).toMatchObject({ code: 0, err: expect.stringMatching(/Real nodes[^]*step 1 of 9 [^]*Simulated[^]*step 9 of 9 /) })
+  expect(run).toMatchObject({
+    code: 0,
+    err: expect.stringMatching(/Real nodes[^]*step 1 of 9 [^]*Simulated[^]*step 9 of 9 /),
+  })
   const { suites } = JSON.parse(run.out) as Output
   expect(suites.map((suite) => [suite.network, ...Object.keys(timesOf(suite))])).toEqual([
-    ['loopback', 'a single change', 'a burst', 'after a partition', 'after a crash', 'a node joins'],
+    [
+      'loopback',
+      'a single change',
+      'a burst',
+      'after a partition',
+      'after a crash',
+      'a node joins',
+    ],
     ['simulated', '2 nodes'],
     ['simulated', '0 % loss', '5 % loss'],
     ['simulated', '2 s partition'],
   ])
   // A wait that is over before its event would give no time, or a negative one.
-  expect(Math.min(...suites.flatMap((suite) => Object.values(timesOf(suite)).flat()))).toBeGreaterThan(0)
+  expect(
+    Math.min(...suites.flatMap((suite) => Object.values(timesOf(suite)).flat())),
+  ).toBeGreaterThan(0)
   expect(page().match(/<svg/g)).toHaveLength(4)
 })
 
@@ -64,5 +94,9 @@ test('it skips a suite that needs namespaces, and Ctrl-C stops a simulation and 
 test('a bad size is refused in one line', async () => {
   const run = bench('--nodes 3,many')
   await until(() => run.code !== undefined)
-  expect(run).toMatchObject({ code: 2, out: '', err: '--nodes is "many": use a whole number from 2 to 200\n' })
+  expect(run).toMatchObject({
+    code: 2,
+    out: '',
+    err: '--nodes is "many": use a whole number from 2 to 200\n',
+  })
 })

@@ -1,5 +1,14 @@
 import { execFile, execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs'
 import { join, parse } from 'node:path'
 import { promisify } from 'node:util'
 import { build, type Plugin } from 'esbuild'
@@ -8,10 +17,14 @@ const root = join(import.meta.dirname, '..')
 const cache = join(root, 'node_modules', '.cache')
 
 /**
- * Like the released program, it loads only the parts that a command needs. Suites run side by side and build the same programs, so a file appears whole
- * or not at all, and after its parts.
+ * Like the released program, it loads only the parts that a command needs. Suites run side by side
+ * and build the same programs, so a file appears whole or not at all, and after its parts.
  */
-async function buildForNode(source: string, outfile: string, plugins: Plugin[] = []): Promise<string> {
+async function buildForNode(
+  source: string,
+  outfile: string,
+  plugins: Plugin[] = [],
+): Promise<string> {
   const startedAt = new Date()
   const { dir, name, ext } = parse(outfile)
   const { outputFiles } = await build({
@@ -26,30 +39,50 @@ async function buildForNode(source: string, outfile: string, plugins: Plugin[] =
     external: ['classic-level'],
     platform: 'node',
     format: 'esm',
-    banner: { js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)" },
+    banner: {
+      js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
+    },
   })
   mkdirSync(dir, { recursive: true })
-  const earlier = readdirSync(dir).flatMap((file) => (file.startsWith(`${name}-`) && file.endsWith(ext) ? [join(dir, file)] : []))
-  for (const { path, contents } of outputFiles.toSorted((a, b) => Number(a.path === outfile) - Number(b.path === outfile))) {
+  const earlier = readdirSync(dir).flatMap((file) =>
+    file.startsWith(`${name}-`) && file.endsWith(ext) ? [join(dir, file)] : [],
+  )
+  for (const { path, contents } of outputFiles.toSorted(
+    (a, b) => Number(a.path === outfile) - Number(b.path === outfile),
+  )) {
     const unfinished = `${path}.${process.pid}`
     writeFileSync(unfinished, contents, { mode: 0o755 })
     utimesSync(unfinished, startedAt, startedAt)
     renameSync(unfinished, path)
   }
-  for (const file of earlier) if (!outputFiles.some(({ path }) => path === file)) rmSync(file, { force: true })
+  for (const file of earlier)
+    if (!outputFiles.some(({ path }) => path === file)) rmSync(file, { force: true })
   return outfile
 }
 
-/** Whether the build of a file began after the last change of these folders and of the packages. A folder changes when a file leaves it. */
+/**
+ * Whether the build of a file began after the last change of these folders and of the packages. A
+ * folder changes when a file leaves it.
+ */
 function isCurrent(file: string, ...folders: readonly string[]): boolean {
   const inside = (folder: string): string[] =>
-    readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) => join(folder, name))
-  const sources = ['package.json', 'node_modules/.package-lock.json', ...folders, ...folders.flatMap(inside)]
+    readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) =>
+      join(folder, name),
+    )
+  const sources = [
+    'package.json',
+    'node_modules/.package-lock.json',
+    ...folders,
+    ...folders.flatMap(inside),
+  ]
   const changedAt = Math.max(...sources.map((path) => statSync(join(root, path)).ctimeMs))
   return existsSync(file) && statSync(file).mtimeMs > changedAt
 }
 
-/** Builds a program of this repository with its libraries, so that it starts in a third of the time. Returns its path. */
+/**
+ * Builds a program of this repository with its libraries, so that it starts in a third of the time.
+ * Returns its path.
+ */
 export async function bundle(source: string): Promise<string> {
   // From here it finds the package and classic-level.
   const outfile = join(cache, `lampfield-${source.replaceAll('/', '-')}.mjs`)
@@ -60,10 +93,15 @@ export async function bundle(source: string): Promise<string> {
 export const bundleVariant = (source: string, plugins: Plugin[]): Promise<string> =>
   buildForNode(join(root, source), join(cache, 'lampfield-variant.mjs'), plugins)
 
-/** Builds the Debian package. Returns the name of the file, which is in the directory of this repository. */
+/**
+ * Builds the Debian package. Returns the name of the file, which is in the directory of this
+ * repository.
+ */
 export async function buildDebianPackage(): Promise<string> {
   const architecture = execFileSync('dpkg', ['--print-architecture'], { encoding: 'utf8' }).trim()
-  const built = readdirSync(root).find((name) => name.endsWith(`_${architecture}.deb`) && isCurrent(join(root, name), 'src'))
+  const built = readdirSync(root).find(
+    (name) => name.endsWith(`_${architecture}.deb`) && isCurrent(join(root, name), 'src'),
+  )
   if (built !== undefined) return built
   const startedAt = new Date()
   const { stdout } = await promisify(execFile)('npm', ['run', 'deb'], { cwd: root })
@@ -73,8 +111,9 @@ export async function buildDebianPackage(): Promise<string> {
 }
 
 /**
- * Builds the program of an earlier revision from the git history, or another of its sources, with the libraries that it had. It does so once, until
- * `node_modules` is removed. Returns the path of the file.
+ * Builds the program of an earlier revision from the git history, or another of its sources, with
+ * the libraries that it had. It does so once, until `node_modules` is removed. Returns the path of
+ * the file.
  */
 export async function bundleRevision(revision: string, source = 'cli/main'): Promise<string> {
   const directory = join(cache, `lampfield-${revision}`)
@@ -87,12 +126,17 @@ export async function bundleRevision(revision: string, source = 'cli/main'): Pro
 function unpack(revision: string, directory: string): void {
   const part = `${directory}.${process.pid}`
   mkdirSync(part, { recursive: true })
-  const run = (command: string): void => void execFileSync('sh', ['-c', command, 'sh', revision, part], { cwd: root, stdio: 'pipe' })
+  const run = (command: string): void =>
+    void execFileSync('sh', ['-c', command, 'sh', revision, part], { cwd: root, stdio: 'pipe' })
   try {
     run('git cat-file -e "$1^{commit}"')
   } catch (cause) {
-    const remedy = 'fetch the whole history with "git fetch --unshallow", or clone the repository again without --depth'
-    throw new Error(`this clone does not have revision ${revision}, which the test compares with this one: ${remedy}`, { cause })
+    const remedy =
+      'fetch the whole history with "git fetch --unshallow", or clone the repository again without --depth'
+    throw new Error(
+      `this clone does not have revision ${revision}, which the test compares with this one: ${remedy}`,
+      { cause },
+    )
   }
   run('git archive "$1" package.json package-lock.json src | tar -x -C "$2"')
   run('cd "$2" && npm ci --omit=dev --ignore-scripts --prefer-offline --no-audit --no-fund')

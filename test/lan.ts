@@ -9,22 +9,33 @@ export interface Lifetime {
   skip?(): void
 }
 
-/** Hosts on one Ethernet switch: 10.77.0.1, 10.77.0.2 ... with no other address or route. They are removed with their lifetime. */
+/**
+ * Hosts on one Ethernet switch: 10.77.0.1, 10.77.0.2 ... with no other address or route. They are
+ * removed with their lifetime.
+ */
 export class Lan {
   readonly #switch: string = `lampfield-${randomUUID()}`
   readonly #addressOf: (number: number) => string
   readonly hosts: string[]
 
-  constructor(life: Lifetime, hostCount: number, addressOf = (number: number): string => `10.77.0.${number}/24`) {
+  constructor(
+    life: Lifetime,
+    hostCount: number,
+    addressOf = (number: number): string => `10.77.0.${number}/24`,
+  ) {
     this.#addressOf = addressOf
     this.hosts = Array.from({ length: hostCount }, (_, index) => `${this.#switch}-${index + 1}`)
     if (!has('root', 'ip')) life.skip?.()
     ip(`netns add ${this.#switch}`)
-    life.onTestFinished(() => [this.#switch, ...this.hosts].forEach((namespace) => ip(`netns delete ${namespace}`)))
+    life.onTestFinished(() =>
+      [this.#switch, ...this.hosts].forEach((namespace) => ip(`netns delete ${namespace}`)),
+    )
     ip(`-n ${this.#switch} link add switch up type bridge forward_delay 0 mcast_snooping 0`)
     for (const [index, host] of this.hosts.entries()) {
       ip(`netns add ${host}`)
-      ip(`-n ${this.#switch} link add port${index} up master switch type veth peer name eth0 netns ${host}`)
+      ip(
+        `-n ${this.#switch} link add port${index} up master switch type veth peer name eth0 netns ${host}`,
+      )
       const address = addressOf(index + 1)
       // A new IPv6 address is usable at once.
       ip(`-n ${host} address add ${address} dev eth0${address.includes(':') ? ' nodad' : ''}`)
@@ -33,10 +44,14 @@ export class Lan {
     }
   }
 
-  /** Plugs a card of another namespace into the switch, as number 254 and the gateway of all hosts. */
+  /**
+   * Plugs a card of another namespace into the switch, as number 254 and the gateway of all hosts.
+   */
   addGateway(router: string, card: string): void {
     const address = this.#addressOf(254)
-    ip(`-n ${this.#switch} link add gateway up master switch type veth peer name ${card} netns ${router}`)
+    ip(
+      `-n ${this.#switch} link add gateway up master switch type veth peer name ${card} netns ${router}`,
+    )
     ip(`-n ${router} address add ${address} dev ${card}`)
     ip(`-n ${router} link set ${card} up`)
     for (const host of this.hosts) ip(`-n ${host} route add default via ${address.split('/')[0]}`)
@@ -65,7 +80,14 @@ export function route(life: Lifetime, lans: readonly Lan[]): void {
   const router = `lampfield-${randomUUID()}`
   ip(`netns add ${router}`)
   life.onTestFinished(() => ip(`netns delete ${router}`))
-  execFileSync('ip', ['netns', 'exec', router, 'sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward'])
+  execFileSync('ip', [
+    'netns',
+    'exec',
+    router,
+    'sh',
+    '-c',
+    'echo 1 > /proc/sys/net/ipv4/ip_forward',
+  ])
   for (const [index, lan] of lans.entries()) lan.addGateway(router, `eth${index}`)
 }
 
@@ -81,16 +103,21 @@ export function containerOn(life: Lifetime, host: string): string {
   const container = `${host}-container`
   ip(`netns add ${container}`)
   life.onTestFinished(() => ip(`netns delete ${container}`))
-  ip(`-n ${host} link add docker0 up type veth peer name eth0 address 02:42:ac:11:00:02 netns ${container}`)
+  ip(
+    `-n ${host} link add docker0 up type veth peer name eth0 address 02:42:ac:11:00:02 netns ${container}`,
+  )
   ip(`-n ${host} address add 172.17.0.1/16 dev docker0`)
   ip(`-n ${container} address add 172.17.0.2/16 dev eth0`)
   ip(`-n ${container} link set lo up`)
   ip(`-n ${container} link set eth0 up`)
   ip(`-n ${container} route add default via 172.17.0.1`)
-  const inHost = (...command: string[]): void => void execFileSync('ip', ['netns', 'exec', host, ...command])
+  const inHost = (...command: string[]): void =>
+    void execFileSync('ip', ['netns', 'exec', host, ...command])
   inHost('sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
-  const published = 'chain prerouting { type nat hook prerouting priority -100; iifname eth0 tcp dport 4001 dnat to 172.17.0.2; };'
-  const hidden = 'chain postrouting { type nat hook postrouting priority 100; oifname eth0 masquerade; };'
+  const published =
+    'chain prerouting { type nat hook prerouting priority -100; iifname eth0 tcp dport 4001 dnat to 172.17.0.2; };'
+  const hidden =
+    'chain postrouting { type nat hook postrouting priority 100; oifname eth0 masquerade; };'
   inHost('nft', `table ip nat { ${published} ${hidden} }`)
   return container
 }

@@ -1,4 +1,7 @@
-/** Lines between sites, for tests and for the bench: IP packets pass through this process, and the kernel's TCP runs over them. */
+/**
+ * Lines between sites, for tests and for the bench: IP packets pass through this process, and the
+ * kernel's TCP runs over them.
+ */
 import { execFileSync, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
@@ -17,7 +20,10 @@ export interface LineOptions {
   readonly nat?: boolean
 }
 
-/** Copies packets between the TUN device `$ARGV[0]` and its standard streams. Node.js has no ioctl, and every Debian has Perl. */
+/**
+ * Copies packets between the TUN device `$ARGV[0]` and its standard streams. Node.js has no ioctl,
+ * and every Debian has Perl.
+ */
 const tun = `
 open(my $tun, '+<', '/dev/net/tun') or die $!;
 ioctl($tun, 0x400454ca, my $request = pack('Z16sx22', $ARGV[0], 0x1001)) or die $!;
@@ -32,13 +38,15 @@ while (select(my $ready = $both, undef, undef, undef)) {
   while (length $input >= 4 and length $input >= (my $length = unpack('x2n', $input))) { syswrite($tun, substr($input, 0, $length, '')) }
 }`
 
-const inHost = (host: string, ...command: string[]): void => void execFileSync('ip', ['netns', 'exec', host, ...command])
+const inHost = (host: string, ...command: string[]): void =>
+  void execFileSync('ip', ['netns', 'exec', host, ...command])
 
 /** Makes the last host of a `Lan` the router of the others. */
 export function addRouter(hosts: readonly string[]): string {
   const router = hosts.at(-1)!
   inHost(router, 'sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
-  for (const host of hosts.slice(0, -1)) ip(`-n ${host} route add default via 10.77.0.${hosts.length}`)
+  for (const host of hosts.slice(0, -1))
+    ip(`-n ${host} route add default via 10.77.0.${hosts.length}`)
   return router
 }
 
@@ -63,7 +71,9 @@ export class Line {
     const [{ host, address }, device] = [line, `line${line.#number}`]
     ip(`netns add ${host}`)
     life.onTestFinished(() => ip(`netns delete ${host}`))
-    const ends = [host, router].map((each) => spawn('ip', ['netns', 'exec', each, 'perl', '-e', tun, device]))
+    const ends = [host, router].map((each) =>
+      spawn('ip', ['netns', 'exec', each, 'perl', '-e', tun, device]),
+    )
     life.onTestFinished(() => ends.forEach((end) => end.kill('SIGKILL')))
     await Promise.all(ends.map(({ stderr }) => once(stderr, 'data')))
     ip(`-n ${host} link set lo up`)
@@ -80,13 +90,23 @@ export class Line {
     return line
   }
 
-  /** Fills the upload with a TCP connection to a host of the head office, as a backup does. Returns what ends it. */
+  /**
+   * Fills the upload with a TCP connection to a host of the head office, as a backup does. Returns
+   * what ends it.
+   */
   async backUp(life: Lifetime, host: string, address: string): Promise<() => void> {
-    const run = (where: string, code: string) => spawn('ip', ['netns', 'exec', where, process.execPath, '-e', code])
+    const run = (where: string, code: string) =>
+      spawn('ip', ['netns', 'exec', where, process.execPath, '-e', code])
     const port = 9000 + this.#number
-    const sink = run(host, `net.createServer((socket) => socket.resume()).listen(${port}, () => console.log('listening'))`)
+    const sink = run(
+      host,
+      `net.createServer((socket) => socket.resume()).listen(${port}, () => console.log('listening'))`,
+    )
     await once(sink.stdout, 'data')
-    const source = run(this.host, `fs.createReadStream('/dev/zero').pipe(net.connect(${port}, '${address}'))`)
+    const source = run(
+      this.host,
+      `fs.createReadStream('/dev/zero').pipe(net.connect(${port}, '${address}'))`,
+    )
     const end = (): void => [source, sink].forEach((each) => each.kill('SIGKILL'))
     life.onTestFinished(end)
     return end
@@ -102,13 +122,17 @@ export class Line {
     }
     to.on('error', () => {})
     from.on('data', (data: Buffer) => {
-      for (rest = Buffer.concat([rest, data]); rest.length >= 4 && rest.length >= rest.readUInt16BE(2);) {
+      for (
+        rest = Buffer.concat([rest, data]);
+        rest.length >= 4 && rest.length >= rest.readUInt16BE(2);
+      ) {
         const [packet, now] = [rest.subarray(0, rest.readUInt16BE(2)), performance.now()]
         rest = rest.subarray(packet.length)
         if (this.isOut || packet.length > mtu || busyUntil > now + bufferMs) continue
         this.bytes[way] += packet.length
         busyUntil = Math.max(busyUntil, now) + (8 * packet.length) / kbitPerSecond
-        if (queue.push({ packet, at: busyUntil + (roundTripMs + this.delayMs) / 2 }) === 1) deliver()
+        if (queue.push({ packet, at: busyUntil + (roundTripMs + this.delayMs) / 2 }) === 1)
+          deliver()
       }
     })
   }

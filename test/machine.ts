@@ -16,11 +16,12 @@ export function makeDirectory(): string {
 }
 
 /**
- * Whether tests can use these commands, and `root` for the rights of root. Otherwise it prints what is missing, so that skipped tests have a
- * reason. In CI everything must be there, so it throws.
+ * Whether tests can use these commands, and `root` for the rights of root. Otherwise it prints what
+ * is missing, so that skipped tests have a reason. In CI everything must be there, so it throws.
  */
 export function has(...needed: readonly string[]): boolean {
-  const isThere = (name: string): boolean => (name === 'root' ? process.getuid?.() === 0 : spawnSync('which', [name]).status === 0)
+  const isThere = (name: string): boolean =>
+    name === 'root' ? process.getuid?.() === 0 : spawnSync('which', [name]).status === 0
   const missing = needed.filter((name) => !isThere(name))
   if (missing.length === 0) return true
   if (process.env['CI'] !== undefined) throw new Error(`these tests need ${missing.join(', ')}`)
@@ -30,7 +31,10 @@ export function has(...needed: readonly string[]): boolean {
 
 let lastPort = randomInt(10_000, 23_000)
 
-/** A UDP port of 127.0.0.1. Linux gives it to no program that asks for any port, so it stays free while its server restarts. */
+/**
+ * A UDP port of 127.0.0.1. Linux gives it to no program that asks for any port, so it stays free
+ * while its server restarts.
+ */
 export async function freePort(): Promise<number> {
   const port = (lastPort += 1)
   const socket = createSocket('udp4').bind(port, '127.0.0.1')

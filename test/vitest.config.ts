@@ -15,19 +15,29 @@ const live = ['test/live/**/*.test.ts']
 /** Tests that unpack Debian systems once, and start servers from it. */
 const pbx = ['test/pbx/**/*.test.ts']
 /** Large clusters spend less time in garbage collection if the heap need not grow first. */
-const largeHeap = ['--min-semi-space-size=128', '--max-semi-space-size=128', '--initial-old-space-size=1536', '--single-threaded-gc']
+const largeHeap = [
+  '--min-semi-space-size=128',
+  '--max-semi-space-size=128',
+  '--initial-old-space-size=1536',
+  '--single-threaded-gc',
+]
 
-/** The largest clusters begin first. Otherwise they would run last and alone, with one core idle. */
+/**
+ * The largest clusters begin first. Otherwise they would run last and alone, with one core idle.
+ */
 class LargestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const rankOf = ({ moduleId }: TestSpecification): number => Number(!moduleId.includes('/test/long/'))
+    const rankOf = ({ moduleId }: TestSpecification): number =>
+      Number(!moduleId.includes('/test/long/'))
     return (await super.sort(files)).sort((a, b) => rankOf(a) - rankOf(b))
   }
 }
 
 const config: ViteUserConfig = defineConfig({
   // Examples name the package as its users do, and are tested with the sources.
-  resolve: { alias: { 'lampfield/testing': join(source, 'testing.ts'), lampfield: join(source, 'index.ts') } },
+  resolve: {
+    alias: { 'lampfield/testing': join(source, 'testing.ts'), lampfield: join(source, 'index.ts') },
+  },
   test: {
     setupFiles: [join(import.meta.dirname, 'repeat.ts')],
     testTimeout: 300_000,
@@ -38,13 +48,32 @@ const config: ViteUserConfig = defineConfig({
     projects: [
       { extends: true, test: { name: 'virtual', include: virtual, exclude: long } },
       // In CI they get only the processor time that real servers leave.
-      { extends: true, test: { name: 'long', include: long, testTimeout: 1_500_000, execArgv: largeHeap } },
-      { extends: true, test: { name: 'local', include: ['test/**/*.test.ts'], exclude: [...virtual, ...long, ...live, ...pbx] } },
-      // Real processes share two small cores, so one file runs after the other.
-      { extends: true, test: { name: 'live', include: live, sequence: { groupOrder: 1 }, fileParallelism: false } },
       {
         extends: true,
-        test: { name: 'asterisk', include: pbx, sequence: { groupOrder: 2 }, fileParallelism: false, hookTimeout: 1_200_000 },
+        test: { name: 'long', include: long, testTimeout: 1_500_000, execArgv: largeHeap },
+      },
+      {
+        extends: true,
+        test: {
+          name: 'local',
+          include: ['test/**/*.test.ts'],
+          exclude: [...virtual, ...long, ...live, ...pbx],
+        },
+      },
+      // Real processes share two small cores, so one file runs after the other.
+      {
+        extends: true,
+        test: { name: 'live', include: live, sequence: { groupOrder: 1 }, fileParallelism: false },
+      },
+      {
+        extends: true,
+        test: {
+          name: 'asterisk',
+          include: pbx,
+          sequence: { groupOrder: 2 },
+          fileParallelism: false,
+          hookTimeout: 1_200_000,
+        },
       },
     ],
   },

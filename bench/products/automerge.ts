@@ -21,7 +21,11 @@ export const automerge: Product = {
     ])
     const server = createServer({ cert: readFileSync(tls.certificate), key: readFileSync(tls.key) })
     const adapter = new WebSocketServerAdapter(new WebSocketServer({ server }) as never)
-    const repository = new Repo({ peerId: 'server' as PeerId, network: [adapter], sharePolicy: async () => false })
+    const repository = new Repo({
+      peerId: 'server' as PeerId,
+      network: [adapter],
+      sharePolicy: async () => false,
+    })
     const { url } = repository.create<States>({})
     // A participant asks for the address of the document first.
     server.on('request', (_, response) => response.end(url))
@@ -33,10 +37,15 @@ export const automerge: Product = {
       import('@automerge/automerge-repo-network-websocket'),
     ])
     const url = await (await fetch(`https://${server}:${port}`)).text()
-    const repository = new Repo({ peerId: `node${number}` as PeerId, network: [new WebSocketClientAdapter(`wss://${server}:${port}`)] })
+    const repository = new Repo({
+      peerId: `node${number}` as PeerId,
+      network: [new WebSocketClientAdapter(`wss://${server}:${port}`)],
+    })
     const handle: DocHandle<States> = await repository.find<States>(url as never)
     const show = (key: string): void => seen(key, handle.doc()[key])
-    handle.on('change', ({ patches }) => new Set(patches.map(({ path }) => String(path[0]))).forEach(show))
+    handle.on('change', ({ patches }) =>
+      new Set(patches.map(({ path }) => String(path[0]))).forEach(show),
+    )
     Object.keys(handle.doc()).forEach(show)
     return (key, value) =>
       handle.change((states) => {

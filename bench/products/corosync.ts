@@ -8,21 +8,31 @@ import type { Product } from './product.ts'
 const program = '/usr/sbin/corosync'
 
 /**
- * A closed process group (CPG), through a small program in C beside the worker. CPG keeps nothing: as in Asterisk's res_corosync, every member
- * would repeat its states when another one joins.
+ * A closed process group (CPG), through a small program in C beside the worker. CPG keeps nothing:
+ * as in Asterisk's res_corosync, every member would repeat its states when another one joins.
  */
 const corosyncWith = (messages: 'single' | 'packed'): Product => ({
   encryption: 'AES-256, SHA-256',
   keeper: 'none',
-  files: { [program]: 'corosync', '/usr/include/corosync/cpg.h': 'libcpg-dev', '/usr/bin/gcc': 'gcc' },
+  files: {
+    [program]: 'corosync',
+    '/usr/include/corosync/cpg.h': 'libcpg-dev',
+    '/usr/bin/gcc': 'gcc',
+  },
   takesBursts: true,
   reportsDeath: messages === 'single',
   async join({ addresses, directory }, seen) {
-    const [key, configuration, client] = [join(directory, 'key'), join(directory, 'corosync.conf'), join(directory, 'cpg-client')]
+    const [key, configuration, client] = [
+      join(directory, 'key'),
+      join(directory, 'corosync.conf'),
+      join(directory, 'cpg-client'),
+    ]
     writeFileSync(key, Buffer.alloc(128, 'bench'))
     writeFileSync(configuration, configure(addresses, key))
-    // Where the daemon keeps its lock file, its shared memory and its state. The worker has mounts of its own.
-    for (const place of ['/run', '/dev/shm', '/var/lib/corosync']) execFileSync('mount', ['-t', 'tmpfs', 'none', place])
+    // Where the daemon keeps its lock file, its shared memory and its state. The worker has mounts
+    // of its own.
+    for (const place of ['/run', '/dev/shm', '/var/lib/corosync'])
+      execFileSync('mount', ['-t', 'tmpfs', 'none', place])
     spawn(program, ['-f', '-c', configuration], { stdio: 'ignore' })
     execFileSync('gcc', ['-O2', '-o', client, 'bench/products/cpg-client.c', '-lcpg'])
     const { stdin, stdout } = spawn(client, [messages], { stdio: ['pipe', 'pipe', 'inherit'] })

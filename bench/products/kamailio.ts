@@ -8,7 +8,10 @@ const program = '/usr/sbin/kamailio'
 const modules = '/usr/lib/x86_64-linux-gnu/kamailio/modules'
 const [port, tlsPort, eventPort] = [5060, 5061, 5070]
 
-/** A hash table that DMQ replicates. The routing script passes each message of the others to the worker. */
+/**
+ * A hash table that DMQ replicates. The routing script passes each message of the others to the
+ * worker.
+ */
 export const kamailio: Product = {
   encryption: 'TLS',
   keeper: 'every node',
@@ -18,13 +21,24 @@ export const kamailio: Product = {
   async join(place, seen) {
     const { address, directory, number } = place
     const events = createSocket('udp4', (message) => {
-      const { cname, strval } = JSON.parse(message.toString().replace(/^[^]*?\r\n\r\n/, '') || '{}') as { cname?: string; strval?: string }
+      const { cname, strval } = JSON.parse(
+        message.toString().replace(/^[^]*?\r\n\r\n/, '') || '{}',
+      ) as { cname?: string; strval?: string }
       if (cname !== undefined) seen(cname, strval)
     })
     await new Promise<void>((resolve) => events.bind(eventPort, address, resolve))
     const configuration = join(directory, 'kamailio.cfg')
     writeFileSync(configuration, configure(place))
-    await runDaemon(place, port, program, ['-DD', '-E', '-f', configuration, '-w', directory, '-Y', directory])
+    await runDaemon(place, port, program, [
+      '-DD',
+      '-E',
+      '-f',
+      configuration,
+      '-w',
+      directory,
+      '-Y',
+      directory,
+    ])
     const socket = connect({ port, host: address, noDelay: true }).resume()
     let count = 0
     return (key, value) => {
@@ -64,7 +78,9 @@ modparam("tls", "private_key", "${tls.key}")
 modparam("dmq", "server_address", "sip:${address}:${tlsPort};transport=tls")
 ${addresses
   .filter((other) => other !== address)
-  .map((other) => `modparam("dmq", "notification_address", "sip:${other}:${tlsPort};transport=tls")`)
+  .map(
+    (other) => `modparam("dmq", "notification_address", "sip:${other}:${tlsPort};transport=tls")`,
+  )
   .join('\n')}
 modparam("dmq", "ping_interval", 60)
 modparam("htable", "enable_dmq", 1)

@@ -4,7 +4,10 @@ import type { Product } from './product.ts'
 
 const protocol = '/bench/1'
 
-/** The least that a program on libp2p has to do: one open stream to each other participant, which carries the bare values. */
+/**
+ * The least that a program on libp2p has to do: one open stream to each other participant, which
+ * carries the bare values.
+ */
 export const libp2pStream: Product = {
   encryption: 'noise',
   keeper: 'none',
@@ -38,7 +41,8 @@ export const libp2pStream: Product = {
     }
     await node.handle(protocol, use)
     for (const other of addresses.slice(0, number)) {
-      const dial = (): Promise<Stream> => node.dialProtocol(multiaddr(`/ip4/${other}/tcp/4001`), protocol)
+      const dial = (): Promise<Stream> =>
+        node.dialProtocol(multiaddr(`/ip4/${other}/tcp/4001`), protocol)
       let stream: Stream | undefined
       // The other one may not listen yet.
       while (stream === undefined) stream = await dial().catch(() => sleep(50, undefined))

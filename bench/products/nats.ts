@@ -13,12 +13,26 @@ export const nats: Product = {
   serve(place) {
     const { certificate, key } = place.tls
     const tls = ['--tls', '--tlscert', certificate, '--tlskey', key]
-    return runDaemon(place, port, program, ['-a', place.address, '-p', `${port}`, '-js', '-sd', place.directory, ...tls])
+    return runDaemon(place, port, program, [
+      '-a',
+      place.address,
+      '-p',
+      `${port}`,
+      '-js',
+      '-sd',
+      place.directory,
+      ...tls,
+    ])
   },
   async join({ server, tls }, seen) {
     const { connect, StorageType } = await import('nats')
-    const connection = await connect({ servers: `${server}:${port}`, tls: { caFile: tls.certificate } })
-    const bucket = await connection.jetstream().views.kv('state', { history: 1, storage: StorageType.Memory })
+    const connection = await connect({
+      servers: `${server}:${port}`,
+      tls: { caFile: tls.certificate },
+    })
+    const bucket = await connection
+      .jetstream()
+      .views.kv('state', { history: 1, storage: StorageType.Memory })
     const watcher = await bucket.watch()
     void (async () => {
       for await (const entry of watcher) seen(entry.key, entry.string())

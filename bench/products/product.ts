@@ -27,10 +27,16 @@ export interface Group {
   readonly heartbeatMs: number
 }
 
-/** Tells the worker that this participant shows a value. `Node/1` has a value while participant 1 is present. */
+/**
+ * Tells the worker that this participant shows a value. `Node/1` has a value while participant 1 is
+ * present.
+ */
 export type Seen = (key: string, value: string | undefined) => void
 
-/** Publishes a value. No writer waits for an acknowledgement: a change counts when all participants have seen it. */
+/**
+ * Publishes a value. No writer waits for an acknowledgement: a change counts when all participants
+ * have seen it.
+ */
 export type Publish = (key: string, value: string) => void
 
 /** A product whose participants share device states. */
@@ -42,18 +48,30 @@ export interface Product {
   readonly files?: Readonly<Record<string, string>>
   /** Whether it makes messages of many changes at once by itself. */
   readonly takesBursts: boolean
-  /** Whether it tells the others within a minute that the host of a participant is silent, unless another row shows this. */
+  /**
+   * Whether it tells the others within a minute that the host of a participant is silent, unless
+   * another row shows this.
+   */
   readonly reportsDeath: boolean
   /** Starts the server that all participants share. */
   serve?(place: Place): Promise<void>
   join(place: Place, seen: Seen): Promise<Publish>
 }
 
-/** Starts a program that ends with the worker, and waits until it listens on a TCP port of the host. */
-export async function runDaemon({ address, directory }: Place, port: number, program: string, args: readonly string[]): Promise<void> {
+/**
+ * Starts a program that ends with the worker, and waits until it listens on a TCP port of the host.
+ */
+export async function runDaemon(
+  { address, directory }: Place,
+  port: number,
+  program: string,
+  args: readonly string[],
+): Promise<void> {
   const child = spawn(program, args, { cwd: directory, stdio: ['ignore', 'ignore', 'ignore'] })
   let end: string | undefined
-  child.on('error', ({ message }) => (end = message)).on('exit', (code) => (end = `it ended with ${code}`))
+  child
+    .on('error', ({ message }) => (end = message))
+    .on('exit', (code) => (end = `it ended with ${code}`))
   const isListening = (): Promise<boolean> =>
     new Promise((resolve) => {
       const socket = connect(port, address, () => resolve(true)).on('error', () => resolve(false))

@@ -12,9 +12,29 @@ export const redis: Product = {
   reportsDeath: false,
   serve(place) {
     const { certificate, key } = place.tls
-    const tls = ['--tls-port', `${port}`, '--port', '0', '--tls-cert-file', certificate, '--tls-key-file', key, '--tls-auth-clients', 'no']
+    const tls = [
+      '--tls-port',
+      `${port}`,
+      '--port',
+      '0',
+      '--tls-cert-file',
+      certificate,
+      '--tls-key-file',
+      key,
+      '--tls-auth-clients',
+      'no',
+    ]
     const memoryOnly = ['--save', '', '--appendonly', 'no']
-    const args = [...tls, '--tls-ca-cert-file', certificate, ...memoryOnly, '--bind', place.address, '--protected-mode', 'no']
+    const args = [
+      ...tls,
+      '--tls-ca-cert-file',
+      certificate,
+      ...memoryOnly,
+      '--bind',
+      place.address,
+      '--protected-mode',
+      'no',
+    ]
     return runDaemon(place, port, program, args)
   },
   async join({ server }, seen) {

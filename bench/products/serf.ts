@@ -23,7 +23,9 @@ export const serf: Product = {
     const { address, addresses, number } = place
     const key = Buffer.alloc(16, 'bench').toString('base64')
     const own = `agent -log-level err -node ${number} -bind ${address} -rpc-addr ${address}:${port} -encrypt ${key} -retry-interval 1s`
-    const others = addresses.filter((other) => other !== address).map((other) => `-retry-join ${other}`)
+    const others = addresses
+      .filter((other) => other !== address)
+      .map((other) => `-retry-join ${other}`)
     await runDaemon(place, port, program, [own, ...others].join(' ').split(' '))
     const { encode, decodeMultiStream } = await import('@msgpack/msgpack')
     const socket = connect({ port, host: address, noDelay: true })
@@ -38,7 +40,8 @@ export const serf: Product = {
       for await (const message of decodeMultiStream(socket)) {
         const { Event, Name = '', Payload, Members = [] } = message as Message
         if (Event === 'user') seen(Name, Buffer.from(Payload ?? []).toString())
-        for (const member of Members) seen(`Node/${member.Name}`, Event === 'member-join' ? 'INUSE' : undefined)
+        for (const member of Members)
+          seen(`Node/${member.Name}`, Event === 'member-join' ? 'INUSE' : undefined)
       }
     })()
     return (Name, value) => call('event', { Name, Payload: Buffer.from(value), Coalesce: false })

@@ -20,19 +20,31 @@ export const yWebsocket: Product = {
     await new Promise<void>((resolve) => void server.listen(port, address, resolve))
   },
   async join({ server, number }, seen) {
-    const [{ Doc }, { WebsocketProvider }, { WebSocket }] = await Promise.all([import('yjs'), import('y-websocket'), import('ws')])
+    const [{ Doc }, { WebsocketProvider }, { WebSocket }] = await Promise.all([
+      import('yjs'),
+      import('y-websocket'),
+      import('ws'),
+    ])
     const document = new Doc()
     const states = document.getMap<string>('state')
     states.observe(({ keysChanged }) => {
       for (const key of keysChanged) seen(key as string, states.get(key as string))
     })
     const options = { WebSocketPolyfill: WebSocket as never, disableBc: true }
-    const { awareness } = new WebsocketProvider(`wss://${server}:${port}`, 'bench', document, options)
+    const { awareness } = new WebsocketProvider(
+      `wss://${server}:${port}`,
+      'bench',
+      document,
+      options,
+    )
     const present = new Map<number, string>()
-    awareness.on('change', ({ added, removed }: { readonly added: number[]; readonly removed: number[] }) => {
-      for (const id of added) present.set(id, `Node/${awareness.getStates().get(id)?.['number']}`)
-      for (const id of removed) seen(present.get(id) ?? '', undefined)
-    })
+    awareness.on(
+      'change',
+      ({ added, removed }: { readonly added: number[]; readonly removed: number[] }) => {
+        for (const id of added) present.set(id, `Node/${awareness.getStates().get(id)?.['number']}`)
+        for (const id of removed) seen(present.get(id) ?? '', undefined)
+      },
+    )
     awareness.setLocalState({ number })
     return (key, value) => void states.set(key, value)
   },

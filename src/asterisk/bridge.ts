@@ -1,4 +1,7 @@
-/** Connects a node with the local Asterisk: its own states become entries of this node, and it is told the entries of all others. */
+/**
+ * Connects a node with the local Asterisk: its own states become entries of this node, and it is
+ * told the entries of all others.
+ */
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { dockerAddresses } from '../cluster/network/identity.ts'
 import { lineMs } from '../cluster/membership/timeouts.ts'
@@ -21,17 +24,29 @@ import { Switches } from './switches.ts'
 
 /** After this silence, Asterisk is asked for a sign of life. */
 const probeMs = 1000
-/** After this one it is gone, if its port is closed. An overloaded Asterisk ignores everything for seconds, and its calls go on. */
+/**
+ * After this one it is gone, if its port is closed. An overloaded Asterisk ignores everything for
+ * seconds, and its calls go on.
+ */
 const goneMs = 3000
 const hungMs = 30_000
-/** Between two looks at the time. After a longer pause this process stood still, and heard nothing therefore. */
+/**
+ * Between two looks at the time. After a longer pause this process stood still, and heard nothing
+ * therefore.
+ */
 const tickMs = 500
 const stoodStillMs = 2000
 
-/** Asterisk repeats each publication within its lifetime. After so many lifetimes without one it has lost them, and is asked again. */
+/**
+ * Asterisk repeats each publication within its lifetime. After so many lifetimes without one it has
+ * lost them, and is asked again.
+ */
 const lifetimesMax = 2.5
 
-/** A node that starts switches off no lamp in Asterisk until it has joined, within these times. Servers behind slow links need long. */
+/**
+ * A node that starts switches off no lamp in Asterisk until it has joined, within these times.
+ * Servers behind slow links need long.
+ */
 const settleMs = { least: 5000, most: 2 * lineMs(Number.POSITIVE_INFINITY) }
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
@@ -40,7 +55,10 @@ const savedMaxMs = 60_000
 export interface BridgeOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
-  /** Where the names of the states that Asterisk was told are kept. Further files begin with this path. Default: in memory. */
+  /**
+   * Where the names of the states that Asterisk was told are kept. Further files begin with this
+   * path. Default: in memory.
+   */
   readonly journalFile?: string
   /** Device patterns whose newest entry counts, as the node has them. */
   readonly latestDevices?: readonly string[]
@@ -63,7 +81,9 @@ export interface BridgeStatus {
   readonly link: LinkState
   /** Whether a device state that the node gave to Asterisk came back: states flow both ways. */
   readonly roundTrip: boolean
-  /** Asterisk does not run here, but on another server with the same entity ID. This is no problem. */
+  /**
+   * Asterisk does not run here, but on another server with the same entity ID. This is no problem.
+   */
   readonly standby: boolean
   /** The entity ID that Asterisk reports. Null before its first report. */
   readonly entity: EntityId | null
@@ -77,15 +97,27 @@ export interface BridgeStatus {
   readonly problems: readonly string[]
 }
 
-type Problem = 'silent' | 'mute' | 'entity' | 'journal' | 'dialplan' | 'difference' | 'follow' | EventPackage
+type Problem =
+  | 'silent'
+  | 'mute'
+  | 'entity'
+  | 'journal'
+  | 'dialplan'
+  | 'difference'
+  | 'follow'
+  | EventPackage
 
-/** Watches whether Asterisk is there, and passes its requests to the link of their event package. */
+/**
+ * Watches whether Asterisk is there, and passes its requests to the link of their event package.
+ */
 export class Bridge {
   readonly #options: BridgeOptions
   readonly #clock: Clock
   readonly #files: Files
   readonly #socket: SipSocket
-  readonly #journals: Readonly<Record<'told' | 'steered' | 'counted' | 'switched' | 'entities', Journal>>
+  readonly #journals: Readonly<
+    Record<'told' | 'steered' | 'counted' | 'switched' | 'entities', Journal>
+  >
   readonly #links: Readonly<Record<EventPackage, Link>>
   readonly #devices: Devices
   readonly #mailboxes: Mailboxes
@@ -109,7 +141,15 @@ export class Bridge {
   #timers: Cancel[] = []
 
   constructor(options: BridgeOptions) {
-    const { node, settings, clock = systemClock, udp = systemUdp, files = systemFiles, log, latestDevices = [] } = options
+    const {
+      node,
+      settings,
+      clock = systemClock,
+      udp = systemUdp,
+      files = systemFiles,
+      log,
+      latestDevices = [],
+    } = options
     this.#options = options
     this.#clock = clock
     this.#files = files
@@ -123,7 +163,11 @@ export class Bridge {
       serve: (request) => this.#serve(request),
     }))
     const journal = (ending: string): Journal =>
-      new Journal({ path: this.#path(ending), files, failed: (error) => this.#noteJournal(ending, error) })
+      new Journal({
+        path: this.#path(ending),
+        files,
+        failed: (error) => this.#noteJournal(ending, error),
+      })
     this.#journals = {
       told: journal(''),
       steered: journal('.steered'),
@@ -141,10 +185,26 @@ export class Bridge {
         entity: () => this.#entity ?? node.entity,
         refused: (response) => this.#setProblem(event, response && this.#refusal(response)),
       })
-    this.#links = { 'asterisk-devicestate': link('asterisk-devicestate'), 'asterisk-mwi': link('asterisk-mwi') }
-    const shared = { node, settings, clock, log, isLatest: matcher(...latestDevices), ...this.#journals }
-    const setProblem = (problem: Problem, sentence: string | undefined): void => this.#setProblem(problem, sentence)
-    this.#switches = new Switches({ ...shared, socket, link: this.#links['asterisk-devicestate'], setProblem })
+    this.#links = {
+      'asterisk-devicestate': link('asterisk-devicestate'),
+      'asterisk-mwi': link('asterisk-mwi'),
+    }
+    const shared = {
+      node,
+      settings,
+      clock,
+      log,
+      isLatest: matcher(...latestDevices),
+      ...this.#journals,
+    }
+    const setProblem = (problem: Problem, sentence: string | undefined): void =>
+      this.#setProblem(problem, sentence)
+    this.#switches = new Switches({
+      ...shared,
+      socket,
+      link: this.#links['asterisk-devicestate'],
+      setProblem,
+    })
     this.#devices = new Devices({
       ...shared,
       link: this.#links['asterisk-devicestate'],
@@ -155,17 +215,25 @@ export class Bridge {
   }
 
   /**
-   * Publishes what Asterisk reported before a planned restart, and begins to listen. Call it in `prepare` of the node's start, so that others
-   * hear of the node and of its states at the same time.
+   * Publishes what Asterisk reported before a planned restart, and begins to listen. Call it in
+   * `prepare` of the node's start, so that others hear of the node and of its states at the same
+   * time.
    */
   async prepare(): Promise<void> {
     this.#options.node.standBy(true)
     await this.#resumeEntity()
-    await Promise.all([this.#devices.load(await this.#takeSaved()), this.#mailboxes.load(), this.#switches.load()])
+    await Promise.all([
+      this.#devices.load(await this.#takeSaved()),
+      this.#mailboxes.load(),
+      this.#switches.load(),
+    ])
     await this.#socket.open()
   }
 
-  /** Asks Asterisk for its states, and begins to tell it those of other servers. Call it when the node runs. */
+  /**
+   * Asks Asterisk for its states, and begins to tell it those of other servers. Call it when the
+   * node runs.
+   */
   start(): void {
     for (const part of this.#parts) part.start()
     this.#setProblem('follow', this.#switches.obstacle)
@@ -187,8 +255,9 @@ export class Bridge {
   }
 
   /**
-   * Withdraws from Asterisk what it was told, so that no lamp stays on. Before a planned restart, with `returns`, it leaves everything as it
-   * is: the next start withdraws what is not true any more.
+   * Withdraws from Asterisk what it was told, so that no lamp stays on. Before a planned restart,
+   * with `returns`, it leaves everything as it is: the next start withdraws what is not true any
+   * more.
    */
   async stop({ returns = false }: { readonly returns?: boolean } = {}): Promise<void> {
     if (!returns) await this.#devices.withdrawAll()
@@ -202,7 +271,8 @@ export class Bridge {
 
   status(): BridgeStatus {
     const { mode, sipListen } = this.#options.settings
-    const isInState = (state: LinkState): boolean => this.#allLinks.some((link) => link.state === state)
+    const isInState = (state: LinkState): boolean =>
+      this.#allLinks.some((link) => link.state === state)
     return {
       mode,
       asterisk: this.#place,
@@ -258,8 +328,13 @@ export class Bridge {
   async #save(): Promise<void> {
     const path = this.#path('.own')
     if (path === undefined) return
-    const saved = JSON.stringify({ time: this.#clock.wallMs(), devices: [...this.#devices.published] })
-    await this.#files.replace(path, saved).catch(({ message }: Error) => this.#options.log.warn(`asterisk: ${message}`))
+    const saved = JSON.stringify({
+      time: this.#clock.wallMs(),
+      devices: [...this.#devices.published],
+    })
+    await this.#files
+      .replace(path, saved)
+      .catch(({ message }: Error) => this.#options.log.warn(`asterisk: ${message}`))
   }
 
   async #takeSaved(): Promise<readonly (readonly [string, DeviceState])[]> {
@@ -268,10 +343,15 @@ export class Bridge {
       const text = path && (await this.#files.read(path))
       if (path === undefined || text === undefined) return []
       await this.#files.remove(path)
-      const { time, devices } = JSON.parse(text) as { time: number; devices: [string, DeviceState][] }
+      const { time, devices } = JSON.parse(text) as {
+        time: number
+        devices: [string, DeviceState][]
+      }
       return this.#clock.wallMs() - time > savedMaxMs ? [] : [...new Map(devices)]
     } catch (error) {
-      this.#options.log.debug(`asterisk: no states of a planned restart: ${(error as Error).message}`)
+      this.#options.log.debug(
+        `asterisk: no states of a planned restart: ${(error as Error).message}`,
+      )
       return []
     }
   }
@@ -299,11 +379,13 @@ export class Bridge {
     }
     const silentMs = now - this.#heardMs
     for (const link of this.#allLinks) link.tick(silentMs < 2 * probeMs && pausedMs <= stoodStillMs)
-    const isMute = this.#entity === undefined && this.#links['asterisk-devicestate'].state === 'in step'
+    const isMute =
+      this.#entity === undefined && this.#links['asterisk-devicestate'].state === 'in step'
     const mute = `Asterisk at ${this.#place} accepts states, but reports none: run "lampfield asterisk setup", which names the cause.`
     this.#setProblem('mute', isMute ? mute : undefined)
     if (silentMs < probeMs) return
-    // An Asterisk without the configuration logs each request, so it gets no more than the repeated question.
+    // An Asterisk without the configuration logs each request, so it gets no more than the repeated
+    // question.
     const link = this.#allLinks.find(({ state }) => state !== 'refused')
     if (this.#socket.pending === 0) link?.probe()
     const isRefused = eventPackages.some((event) => this.#problems.has(event))
@@ -312,7 +394,13 @@ export class Bridge {
     // A suspended link asks nothing, so silence means nothing.
     const isHung = silentMs >= hungMs && !this.#problems.has('entity')
     const isOver = !this.#isConnected || isHung || (await this.#socket.isPeerClosed())
-    if (isOver && heardMs === this.#heardMs && !this.#problems.has('silent') && this.#timers.length > 0) this.#gone()
+    if (
+      isOver &&
+      heardMs === this.#heardMs &&
+      !this.#problems.has('silent') &&
+      this.#timers.length > 0
+    )
+      this.#gone()
   }
 
   #gone(): void {
@@ -332,16 +420,23 @@ export class Bridge {
 
   // Requests of Asterisk
 
-  /** Each request is answered with 200, because Asterisk discards a state that is refused. Each state is complete, so any tag is right. */
+  /**
+   * Each request is answered with 200, because Asterisk discards a state that is refused. Each
+   * state is complete, so any tag is right.
+   */
   #serve(request: SipRequest): { readonly status: number; readonly headers: SipHeaders } {
     const { method } = request
     if (method === 'MESSAGE') this.#switches.answered(request.body)
     if (method !== 'PUBLISH')
-      return { status: /^(MESSAGE|OPTIONS)$/.test(method) ? 200 : 405, headers: [['allow', 'PUBLISH, MESSAGE, OPTIONS']] }
+      return {
+        status: /^(MESSAGE|OPTIONS)$/.test(method) ? 200 : 405,
+        headers: [['allow', 'PUBLISH, MESSAGE, OPTIONS']],
+      }
     const lifetimeS = Number(headerOf(request, 'expires')) || 3600
     this.#dueMs = this.#clock.now() + lifetimesMax * 1000 * lifetimeS
     const event = eventPackages.find((name) => name === headerOf(request, 'event'))
-    if (event === undefined) return { status: 489, headers: [['allow-events', eventPackages.join(', ')]] }
+    if (event === undefined)
+      return { status: 489, headers: [['allow-events', eventPackages.join(', ')]] }
     const message = request.body === '' ? undefined : parseStateMessage(request.body)
     const link = this.#links[event]
     const isOwn = message !== undefined && this.#isEntity(message.eid)
@@ -358,8 +453,8 @@ export class Bridge {
   }
 
   /**
-   * Continues with the entity ID that the node last took from Asterisk, which on a standby does not run. A copy of this disk on another machine
-   * has another ID of its own, and so finds none.
+   * Continues with the entity ID that the node last took from Asterisk, which on a standby does not
+   * run. A copy of this disk on another machine has another ID of its own, and so finds none.
    */
   async #resumeEntity(): Promise<void> {
     const { node, entityFixed = false } = this.#options
@@ -369,7 +464,10 @@ export class Bridge {
     if (!entityFixed && /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(taken)) await node.useEntity(taken)
   }
 
-  /** Whether Asterisk and this node are the same server. A node without a chosen entity ID takes that of Asterisk. */
+  /**
+   * Whether Asterisk and this node are the same server. A node without a chosen entity ID takes
+   * that of Asterisk.
+   */
   #isEntity(entity: EntityId): boolean {
     const { node, entityFixed = false, log } = this.#options
     const wasWaiting = this.#tellingEntity === undefined
@@ -393,9 +491,13 @@ export class Bridge {
     return false
   }
 
-  /** In a container, only a report shows which entity ID Asterisk takes for its own. One that has caught up without any has no states. */
+  /**
+   * In a container, only a report shows which entity ID Asterisk takes for its own. One that has
+   * caught up without any has no states.
+   */
   get #tellingEntity(): EntityId | undefined {
-    const canWait = this.#sharedEntities.length > 0 && this.#links['asterisk-devicestate'].state !== 'in step'
+    const canWait =
+      this.#sharedEntities.length > 0 && this.#links['asterisk-devicestate'].state !== 'in step'
     return this.#entity ?? (canWait ? undefined : this.#options.node.entity)
   }
 
@@ -424,18 +526,26 @@ export class Bridge {
 
   /** Both links usually have the same problem. */
   get #sentences(): string[] {
-    const problems = [...this.#problems].filter(([problem]) => problem !== 'silent' || !this.#isStandby)
+    const problems = [...this.#problems].filter(
+      ([problem]) => problem !== 'silent' || !this.#isStandby,
+    )
     return [...new Set(problems.map(([, sentence]) => sentence))]
   }
 
-  /** All journals share a disk. So they have one problem, from the first failure until all are written again. */
+  /**
+   * All journals share a disk. So they have one problem, from the first failure until all are
+   * written again.
+   */
   #noteJournal(ending: string, error: Error | undefined): void {
     if (error === undefined) this.#failingJournals.delete(ending)
     else this.#failingJournals.add(ending)
 
     if (this.#failingJournals.size === 0) this.#setProblem('journal', undefined)
     else if (error !== undefined && !this.#problems.has('journal')) {
-      this.#setProblem('journal', `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`)
+      this.#setProblem(
+        'journal',
+        `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`,
+      )
     }
   }
 

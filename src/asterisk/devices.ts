@@ -1,8 +1,10 @@
 /**
- * Exchanges device states between Asterisk and the cluster. Asterisk has a state of each device for each server, and combines them as the
- * cluster does. Its own states become entries of this node, and it is told the entries of all others under their entity IDs.
+ * Exchanges device states between Asterisk and the cluster. Asterisk has a state of each device for
+ * each server, and combines them as the cluster does. Its own states become entries of this node,
+ * and it is told the entries of all others under their entity IDs.
  *
- * The node steers two kinds of own states: what a program has set on this node, and switches, whose newest entry of all servers counts.
+ * The node steers two kinds of own states: what a program has set on this node, and switches, whose
+ * newest entry of all servers counts.
  */
 import { pause, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
@@ -19,16 +21,23 @@ import type { Switches } from './switches.ts'
 /** For how long a stop withdraws states. */
 const withdrawMaxMs = 10_000
 
-/** A state that has no effect: Asterisk asks the device itself, as if it had never been told of it. INVALID would be kept. */
+/**
+ * A state that has no effect: Asterisk asks the device itself, as if it had never been told of it.
+ * INVALID would be kept.
+ */
 const none = 'UNKNOWN'
 
 /**
- * From 20.21, 22.11 and 23.5 on, a hint takes UNKNOWN for idle and does not ask the device. So the phone of another server is withdrawn as INVALID,
- * which its driver would answer too. Any state that this Asterisk has for the same name outranks it.
+ * From 20.21, 22.11 and 23.5 on, a hint takes UNKNOWN for idle and does not ask the device. So the
+ * phone of another server is withdrawn as INVALID, which its driver would answer too. Any state
+ * that this Asterisk has for the same name outranks it.
  */
 const phone = /^(PJSIP|SIP|IAX2)\//i
 
-/** Asterisk makes such a device for each call and never withdraws it. When the call is over, no phone can show the device any more. */
+/**
+ * Asterisk makes such a device for each call and never withdraws it. When the call is over, no
+ * phone can show the device any more.
+ */
 const ofOneCall = /^(AudioSocket|MulticastRTP|UnicastRTP)\//i
 
 export interface DevicesOptions {
@@ -43,7 +52,10 @@ export interface DevicesOptions {
   readonly steered: Journal
   /** Whether the newest entry of a device counts in the cluster. */
   readonly isLatest: (device: string) => boolean
-  /** The entity ID of Asterisk, which differs from that of the node only in a container. Undefined while it can be that of any node. */
+  /**
+   * The entity ID of Asterisk, which differs from that of the node only in a container. Undefined
+   * while it can be that of any node.
+   */
   readonly entity: () => EntityId | undefined
   readonly switches: Switches
 }
@@ -68,7 +80,8 @@ export class Devices implements Exchange {
 
   /** Own states of Asterisk. */
   get count(): number {
-    return this.#mirror.keys().filter((device) => this.#mirror.get(device).held !== undefined).length
+    return this.#mirror.keys().filter((device) => this.#mirror.get(device).held !== undefined)
+      .length
   }
 
   /** The states that came from Asterisk. */
@@ -96,13 +109,19 @@ export class Devices implements Exchange {
         if (channel !== 'device_state') return
         if (isLatest(key)) this.#steer(key)
         else if (entity === node.entity) this.#ownEntryChanged(key)
-        else if (this.#isTold(key)) this.#tell(entity, key, (value as DeviceState | undefined) ?? none)
+        else if (this.#isTold(key))
+          this.#tell(entity, key, (value as DeviceState | undefined) ?? none)
       },
       { signal },
     )
-    node.addEventListener('change', ({ detail: { channel, key } }) => channel === 'device_state' && isLatest(key) && this.#steer(key), {
-      signal,
-    })
+    node.addEventListener(
+      'change',
+      ({ detail: { channel, key } }) =>
+        channel === 'device_state' && isLatest(key) && this.#steer(key),
+      {
+        signal,
+      },
+    )
   }
 
   /** The node has had time to find the others, so what no server reports now is over. */
@@ -112,7 +131,10 @@ export class Devices implements Exchange {
     for (const device of this.#mirror.keys().filter(this.#options.isLatest)) this.#steer(device)
   }
 
-  /** Withdraws what Asterisk was told, as far as it accepts this in time. A switch of the whole cluster stays. */
+  /**
+   * Withdraws what Asterisk was told, as far as it accepts this in time. A switch of the whole
+   * cluster stays.
+   */
   async withdrawAll(): Promise<void> {
     const { node, clock, told, link } = this.#options
     this.stop()
@@ -120,7 +142,11 @@ export class Devices implements Exchange {
       if (entity === node.entity) this.#mirror.tell(device, none)
       this.#tell(entity, device, none)
     }
-    for (const endMs = clock.now() + withdrawMaxMs; link.publisher.pending > 0 && clock.now() < endMs;) await pause(clock, 10)
+    for (
+      const endMs = clock.now() + withdrawMaxMs;
+      link.publisher.pending > 0 && clock.now() < endMs;
+    )
+      await pause(clock, 10)
   }
 
   stop(): void {
@@ -129,7 +155,10 @@ export class Devices implements Exchange {
 
   // From Asterisk
 
-  /** Asterisk stores a `Custom:` state only when it sets the state itself. So it starts with any old one, whatever it had before. */
+  /**
+   * Asterisk stores a `Custom:` state only when it sets the state itself. So it starts with any old
+   * one, whatever it had before.
+   */
   restarted(): void {
     this.#options.switches.restarted()
     for (const device of this.#mirror.keys()) {
@@ -141,7 +170,8 @@ export class Devices implements Exchange {
   accepted(): void {
     const { node, isLatest } = this.#options
     for (const { entity, key, value, counted } of this.#cluster.entries()) {
-      if (counted && entity !== node.entity && !isLatest(key) && this.#isTold(key)) this.#tell(entity, key, value)
+      if (counted && entity !== node.entity && !isLatest(key) && this.#isTold(key))
+        this.#tell(entity, key, value)
     }
     this.#withdrawOld()
   }
@@ -150,14 +180,16 @@ export class Devices implements Exchange {
     this.#options.switches.reported(device, report)
     if (!this.#isTaken(device) && !(this.#isTold(device) && this.#isSteered(device))) return
     const { told, isLatest } = this.#options
-    const state = report.value === 'NOT_INUSE' && ofOneCall.test(device) ? none : (report.value as DeviceState)
+    const state =
+      report.value === 'NOT_INUSE' && ofOneCall.test(device) ? none : (report.value as DeviceState)
     const known = this.#mirror.get(device)
     const verdict = judge(report, known)
     if (known.told.length > 0) this.#answered.add(device)
     this.#mirror.update(device, { held: state === none ? undefined : state })
     if (!this.#isTaken(device)) return
     if (isLatest(device)) {
-      if (verdict === 'change' && state !== none) this.#cluster.publish(device, state, { time: timeOf(report, known) })
+      if (verdict === 'change' && state !== none)
+        this.#cluster.publish(device, state, { time: timeOf(report, known) })
     } else if (verdict === 'change' || (verdict === 'repetition' && !this.#isSteered(device))) {
       told.delete(this.#ownName(device))
       this.#publish(device, state)
@@ -175,18 +207,25 @@ export class Devices implements Exchange {
     // Without any report, the entity ID of Asterisk was not known until now.
     if (devices.size === 0) this.accepted()
     for (const device of this.#mirror.keys())
-      this.#mirror.update(device, devices.has(device) ? { told: [] } : { told: [], held: undefined })
-    for (const device of this.#published.keys()) if (!devices.has(device)) this.#publish(device, none)
+      this.#mirror.update(
+        device,
+        devices.has(device) ? { told: [] } : { told: [], held: undefined },
+      )
+    for (const device of this.#published.keys())
+      if (!devices.has(device)) this.#publish(device, none)
     const steered = new Set(this.#mirror.keys().filter(isLatest))
-    for (const [entity, device] of told.names().map(partsOf)) if (entity === node.entity) steered.add(device)
-    for (const { entity, key } of this.#cluster.entries()) if (entity === node.entity || isLatest(key)) steered.add(key)
+    for (const [entity, device] of told.names().map(partsOf))
+      if (entity === node.entity) steered.add(device)
+    for (const { entity, key } of this.#cluster.entries())
+      if (entity === node.entity || isLatest(key)) steered.add(key)
     for (const device of steered) this.#steer(device)
   }
 
   /** The states of phones end with their Asterisk. What programs have set stays. */
   lost(): void {
     for (const device of this.#published.keys()) this.#publish(device, none)
-    for (const device of this.#mirror.keys()) if (!this.#isSteered(device)) this.#mirror.update(device, { held: undefined })
+    for (const device of this.#mirror.keys())
+      if (!this.#isSteered(device)) this.#mirror.update(device, { held: undefined })
   }
 
   /** Asterisk reports its own states again after a restart, so they are not written to disk. */
@@ -203,25 +242,38 @@ export class Devices implements Exchange {
   #isSteered(device: string): boolean {
     const { told, isLatest } = this.#options
     const own = this.#cluster.own(device)
-    return isLatest(device) || told.has(this.#ownName(device)) || (own !== undefined && !this.#published.has(device))
+    return (
+      isLatest(device) ||
+      told.has(this.#ownName(device)) ||
+      (own !== undefined && !this.#published.has(device))
+    )
   }
 
   #ownEntryChanged(device: string): void {
     // A program can replace or withdraw a state that came from Asterisk.
-    const isReplaced = this.#cluster.own(device) !== this.#published.get(device) && this.#published.delete(device)
+    const isReplaced =
+      this.#cluster.own(device) !== this.#published.get(device) && this.#published.delete(device)
     if (isReplaced && this.#isTold(device)) this.#options.told.set(this.#ownName(device))
     this.#steer(device)
   }
 
-  /** Gives Asterisk the own state that it must have. Before the link is in step, Asterisk may have a newer one. */
+  /**
+   * Gives Asterisk the own state that it must have. Before the link is in step, Asterisk may have a
+   * newer one.
+   */
   #steer(device: string): void {
     const { link, told, isLatest } = this.#options
-    if (link.state !== 'in step' || this.#listening.signal.aborted || !this.#isSteered(device)) return
+    if (link.state !== 'in step' || this.#listening.signal.aborted || !this.#isSteered(device))
+      return
     if (isLatest(device)) return this.#steerSwitch(device)
     if (!this.#isTold(device)) return
     const state = this.#cluster.own(device) ?? none
     if (state !== none) told.set(this.#ownName(device))
-    else if (this.#mirror.get(device).held === undefined && this.#mirror.get(device).told.length === 0) told.delete(this.#ownName(device))
+    else if (
+      this.#mirror.get(device).held === undefined &&
+      this.#mirror.get(device).told.length === 0
+    )
+      told.delete(this.#ownName(device))
     this.#tellOwn(device, state)
   }
 
@@ -229,11 +281,17 @@ export class Devices implements Exchange {
     const { held, told } = this.#mirror.get(device)
     const state = this.#cluster.get(device) ?? (this.#cluster.isUnset(device) ? none : undefined)
     if (state === undefined) {
-      // No server has set it yet. Any change must count more than this state, whose age is not known.
-      const isFirst = this.#isSettled && held !== undefined && this.#isTaken(device) && this.#cluster.own(device) === undefined
+      // No server has set it yet. Any change must count more than this state, whose age is not
+      // known.
+      const isFirst =
+        this.#isSettled &&
+        held !== undefined &&
+        this.#isTaken(device) &&
+        this.#cluster.own(device) === undefined
       return isFirst ? this.#cluster.publish(device, held as DeviceState, { time: 0 }) : undefined
     }
-    if (state === held && told.length === 0) this.#mirror.update(device, { time: this.#cluster.timeOf(device) })
+    if (state === held && told.length === 0)
+      this.#mirror.update(device, { time: this.#cluster.timeOf(device) })
     if (!this.#isTold(device)) return
     this.#options.switches.steer(device, state)
     this.#tellOwn(device, state)
@@ -269,18 +327,31 @@ export class Devices implements Exchange {
     const name = `${entity} ${device}`
     if (state !== none) told.set(name)
     if (state !== none) return this.#send(entity, device, state)
-    this.#send(entity, device, phone.test(device) && entity !== node.entity ? 'INVALID' : none, () => told.delete(name))
+    this.#send(
+      entity,
+      device,
+      phone.test(device) && entity !== node.entity ? 'INVALID' : none,
+      () => told.delete(name),
+    )
   }
 
   #send(entity: EntityId, device: string, state: DeviceState, delivered?: () => void): void {
     const { node, link } = this.#options
-    // The IDs of the node and of Asterisk change places, because another node can have that of Asterisk.
+    // The IDs of the node and of Asterisk change places, because another node can have that of
+    // Asterisk.
     const own = this.#options.entity() ?? node.entity
     const eid = entity === node.entity ? own : entity === own ? node.entity : entity
-    link.publisher.publish(`${entity} ${device}`, { type: 'devicestate', device, state, cachable: 1, eid }, delivered)
+    link.publisher.publish(
+      `${entity} ${device}`,
+      { type: 'devicestate', device, state, cachable: 1, eid },
+      delivered,
+    )
   }
 
-  /** Withdraws what Asterisk was told before, by an earlier run too, and what no live server reports now. */
+  /**
+   * Withdraws what Asterisk was told before, by an earlier run too, and what no live server reports
+   * now.
+   */
   #withdrawOld(): void {
     if (!this.#isSettled) return
     const { node, told, isLatest } = this.#options
@@ -288,7 +359,8 @@ export class Devices implements Exchange {
     for (const { entity, key, counted } of this.#cluster.entries()) {
       if (counted && !isLatest(key) && this.#isTold(key)) old.delete(`${entity} ${key}`)
     }
-    for (const [entity, device] of [...old].map(partsOf)) if (entity !== node.entity) this.#tell(entity, device, none)
+    for (const [entity, device] of [...old].map(partsOf))
+      if (entity !== node.entity) this.#tell(entity, device, none)
   }
 
   // Which devices
@@ -304,7 +376,8 @@ export class Devices implements Exchange {
 
   #isShared(device: string): boolean {
     const { settings, isLatest } = this.#options
-    // Every Asterisk makes these devices itself: from the mailboxes that it knows, and for the endpoint of this node.
+    // Every Asterisk makes these devices itself: from the mailboxes that it knows, and for the
+    // endpoint of this node.
     if (/^mwi:/i.test(device) || device === `PJSIP/${settings.name}`) return false
     return isLatest(device) || settings.devicesLocal?.test(device) !== true
   }

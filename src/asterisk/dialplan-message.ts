@@ -10,10 +10,16 @@ export interface DialplanMessage {
   readonly body: string
 }
 
-/** The dialplan repeats this ID in its answer. Only Asterisk learns it, so no other program can answer. */
+/**
+ * The dialplan repeats this ID in its answer. Only Asterisk learns it, so no other program can
+ * answer.
+ */
 export const newMessageId = (): string => randomUUID().replaceAll('-', '')
 
-/** `done` learns whether Asterisk has accepted the message. An answer of the dialplan is a message of its own. */
+/**
+ * `done` learns whether Asterisk has accepted the message. An answer of the dialplan is a message
+ * of its own.
+ */
 export function sendToDialplan(
   { socket, settings }: { readonly socket: SipSocket; readonly settings: AsteriskSettings },
   { extension, body }: DialplanMessage,
@@ -34,7 +40,8 @@ export function sendToDialplan(
     return socket.request('MESSAGE', uri, headers, body, (response) => {
       const isFirstChallenge = response.status === 401 && authorization === undefined
       const challenge = isFirstChallenge ? headerOf(response, 'www-authenticate') : undefined
-      const answer = challenge && credentials && authorize(challenge, 1, 'MESSAGE', uri, credentials)
+      const answer =
+        challenge && credentials && authorize(challenge, 1, 'MESSAGE', uri, credentials)
       if (answer) cancel = send(answer)
       else done(response.status < 300)
     })

@@ -1,4 +1,7 @@
-/** Switches whose lamp, key and cluster value disagree. Each is compared again at growing intervals, and is a problem if it stays. */
+/**
+ * Switches whose lamp, key and cluster value disagree. Each is compared again at growing intervals,
+ * and is a problem if it stays.
+ */
 import type { Cancel, Clock } from '../cluster/environment.ts'
 
 /** FreePBX writes a key up to 20 ms after its lamp. */
@@ -36,7 +39,11 @@ export class Differences {
     // One comparison falls on the moment at which the difference becomes a problem.
     const longestMs = ageMs < problemMs ? problemMs - ageMs : pauseMs.most
     const cancel = this.#clock.after(Math.max(Math.min(ageMs, longestMs), pauseMs.least), compare)
-    this.#open.set(key, { sinceMs: this.#clock.now() - ageMs, problem: ageMs >= problemMs ? sentence : undefined, cancel })
+    this.#open.set(key, {
+      sinceMs: this.#clock.now() - ageMs,
+      problem: ageMs >= problemMs ? sentence : undefined,
+      cancel,
+    })
     if (ageMs >= problemMs) this.#report()
   }
 

@@ -12,7 +12,10 @@ export interface JournalOptions {
   readonly failed: (error: Error | undefined) => void
 }
 
-/** The file has a line `+name`, `+name<tab>text` or `-name` for each change. Neither a name nor a text has control characters. */
+/**
+ * The file has a line `+name`, `+name<tab>text` or `-name` for each change. Neither a name nor a
+ * text has control characters.
+ */
 export class Journal {
   readonly #options: JournalOptions
   readonly #texts = new Map<string, string>()
@@ -87,7 +90,8 @@ export class Journal {
         const lines = this.#unwritten
         this.#unwritten = []
         this.#lines += lines.length
-        if (this.#lines < 2 * this.#texts.size + spareLines) await files.append(path, lines.join(''))
+        if (this.#lines < 2 * this.#texts.size + spareLines)
+          await files.append(path, lines.join(''))
         else {
           this.#lines = this.#texts.size
           await files.replace(path, Array.from(this.#texts, lineOf).join(''))
@@ -104,4 +108,5 @@ export class Journal {
   }
 }
 
-const lineOf = ([name, text]: readonly [string, string]): string => (text === '' ? `+${name}\n` : `+${name}\t${text}\n`)
+const lineOf = ([name, text]: readonly [string, string]): string =>
+  text === '' ? `+${name}\n` : `+${name}\t${text}\n`

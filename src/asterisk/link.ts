@@ -1,6 +1,7 @@
 /**
- * The link with Asterisk for one event package, as a state machine. Asterisk sends its reports through one queue, and does not say where the
- * old ones end. So the node publishes a mark under Asterisk's own entity ID. Asterisk reports it like any own state, behind all earlier ones.
+ * The link with Asterisk for one event package, as a state machine. Asterisk sends its reports
+ * through one queue, and does not say where the old ones end. So the node publishes a mark under
+ * Asterisk's own entity ID. Asterisk reports it like any own state, behind all earlier ones.
  *
  *     any state ── a report without a tag ──► starting ──┐
  *     absent, refused ── Asterisk answers ──► catching up ┴── the mark returns ──► in step
@@ -19,12 +20,16 @@ export const retryMs = 5000
 /** When it refuses a state, it is stopping, or its configuration was removed. */
 const stoppingMs = 1000
 
-/** With a password, a probe is a publication only this often, because Asterisk writes each one into its security log. */
+/**
+ * With a password, a probe is a publication only this often, because Asterisk writes each one into
+ * its security log.
+ */
 const authenticatedProbeMs = 60_000
 
 /**
- * A filter in pjsip.conf can swallow the mark. The queue counts as empty when Asterisk has answered for this time, with few reports and no new
- * name. It is longer than the pause before Asterisk repeats a message (timer T2 of RFC 3261).
+ * A filter in pjsip.conf can swallow the mark. The queue counts as empty when Asterisk has answered
+ * for this time, with few reports and no new name. It is longer than the pause before Asterisk
+ * repeats a message (timer T2 of RFC 3261).
  */
 const quiet = { ms: 6000, reportsMax: 300 }
 
@@ -63,11 +68,16 @@ export class Link {
   readonly #options: LinkOptions
   #exchange: Exchange | undefined
   #state: LinkState = 'catching up'
-  /** Whether reports can be missing, so that Asterisk must be asked for all. One that starts while the node listens reports all by itself. */
+  /**
+   * Whether reports can be missing, so that Asterisk must be asked for all. One that starts while
+   * the node listens reports all by itself.
+   */
   #hasGap = true
   /** The merged reports that wait until the link is in step. */
   readonly #backlog = new Map<string, { readonly first: string; value: string }>()
-  /** Carries questions, marks and probes. Asterisk handles the requests of one publication in order. */
+  /**
+   * Carries questions, marks and probes. Asterisk handles the requests of one publication in order.
+   */
   #questions: Publication
   #cancelRetry: Cancel = () => {}
   /** Tells the marks of this link from those that an earlier one has left in the queue. */
@@ -104,7 +114,8 @@ export class Link {
 
   /** Asterisk sent a request without a tag: no node has answered this process before. */
   begin(): void {
-    if (this.#state !== 'starting') this.#hasGap = this.#state === 'catching up' || this.#state === 'refused'
+    if (this.#state !== 'starting')
+      this.#hasGap = this.#state === 'catching up' || this.#state === 'refused'
     this.#enter('starting')
     this.#backlog.clear()
     this.#exchange?.restarted()
@@ -136,8 +147,10 @@ export class Link {
   take(message: StateMessage): void {
     if (this.#state === 'absent') this.catchUp()
     // A mark under another entity ID does not return.
-    if (this.#mark !== undefined && this.#mark.entity !== message.eid) this.#sendMark(this.#mark.returned)
-    if (message.type === 'refresh') return this.#state === 'in step' ? this.#exchange?.accepted() : undefined
+    if (this.#mark !== undefined && this.#mark.entity !== message.eid)
+      this.#sendMark(this.#mark.returned)
+    if (message.type === 'refresh')
+      return this.#state === 'in step' ? this.#exchange?.accepted() : undefined
     const number = markOf(message)
     if (number !== undefined) return number === this.#markNumber ? this.#endMark(true) : undefined
     const [key, value] = reportOf(message) ?? []
@@ -148,13 +161,19 @@ export class Link {
     else this.#merge(key, value)
   }
 
-  /** Calls back when Asterisk has reported all that it has accepted so far, unless the link changes its state before. */
+  /**
+   * Calls back when Asterisk has reported all that it has accepted so far, unless the link changes
+   * its state before.
+   */
   afterReports(call: () => void): void {
     this.#unmarked.push(call)
     this.#markNext()
   }
 
-  /** Asks for a sign of life. An Asterisk that was restarted with another configuration can still answer, and refuse states. */
+  /**
+   * Asks for a sign of life. An Asterisk that was restarted with another configuration can still
+   * answer, and refuse states.
+   */
   probe(): void {
     if (this.#state === 'refused' || this.#questions.isBusy) return
     const { clock, credentials } = this.#options
@@ -163,7 +182,9 @@ export class Link {
     }
 
     this.#probedAt = clock.now()
-    this.#questions.request(undefined, ({ status }) => (status >= 300 ? this.catchUp() : this.#markNext()))
+    this.#questions.request(undefined, ({ status }) =>
+      status >= 300 ? this.catchUp() : this.#markNext(),
+    )
   }
 
   /** Call it regularly. `answers`: Asterisk has been heard lately. */
@@ -171,7 +192,8 @@ export class Link {
     const mark = this.#mark
     if (mark === undefined) return
     const now = this.#options.clock.now()
-    if (!answers || mark.reports > quiet.reportsMax) Object.assign(mark, { quietMs: now, reports: 0 })
+    if (!answers || mark.reports > quiet.reportsMax)
+      Object.assign(mark, { quietMs: now, reports: 0 })
     else if (now - mark.quietMs >= quiet.ms && !this.#questions.isBusy) this.#endMark(false)
   }
 
@@ -200,8 +222,11 @@ export class Link {
     if (this.#exchange === undefined) return
     const { event, entity } = this.#options
     this.#markNumber = randomInt(1, 2 ** 31)
-    // Asterisk reads nothing before it has started, and reports nothing of another entity. So the second message only asks whether it is ready.
-    const question = this.#hasGap ? ({ type: 'refresh', eid: entity() } as const) : markMessage(event, 0, otherEntity)
+    // Asterisk reads nothing before it has started, and reports nothing of another entity. So the
+    // second message only asks whether it is ready.
+    const question = this.#hasGap
+      ? ({ type: 'refresh', eid: entity() } as const)
+      : markMessage(event, 0, otherEntity)
     this.#request(question, () => {
       this.#options.refused(undefined)
       this.publisher.open()
@@ -211,7 +236,8 @@ export class Link {
   }
 
   #finish(): void {
-    for (const [key, { first, value }] of this.#backlog) this.#exchange?.reported(key, { value, first, link: this.#state })
+    for (const [key, { first, value }] of this.#backlog)
+      this.#exchange?.reported(key, { value, first, link: this.#state })
     const keys = new Set(this.#backlog.keys())
     this.#backlog.clear()
     this.#state = 'in step'
@@ -234,7 +260,8 @@ export class Link {
   }
 
   #markNext(): void {
-    if (this.#mark === undefined && this.#unmarked.length > 0 && !this.#questions.isBusy) this.#sendMark(this.#unmarked.splice(0))
+    if (this.#mark === undefined && this.#unmarked.length > 0 && !this.#questions.isBusy)
+      this.#sendMark(this.#unmarked.splice(0))
   }
 
   #sendMark(returned: readonly (() => void)[]): void {
@@ -252,7 +279,8 @@ export class Link {
     if (!hasReturned) this.#markNumber = randomInt(1, 2 ** 31)
     for (const call of mark.returned) call()
     const { event } = this.#options
-    // Asterisk keeps the mark of mailboxes. As that of another entity it is never reported again, not even to a node of an earlier release.
+    // Asterisk keeps the mark of mailboxes. As that of another entity it is never reported again,
+    // not even to a node of an earlier release.
     if (event === 'asterisk-mwi') this.publisher.publish('', markMessage(event, 0, otherEntity))
     this.#markNext()
   }

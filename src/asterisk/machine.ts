@@ -1,4 +1,7 @@
-/** What the bridge needs from its machine: UDP and some files. Tests replace both, so that whole sites run in virtual time. */
+/**
+ * What the bridge needs from its machine: UDP and some files. Tests replace both, so that whole
+ * sites run in virtual time.
+ */
 import { createSocket } from 'node:dgram'
 import { appendFile, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { isIPv6 } from 'node:net'
@@ -6,7 +9,11 @@ import type { Address } from './settings.ts'
 
 export interface Udp {
   /** Rejects if the address cannot be used. */
-  bind(address: Address, receive: (data: Buffer, from: Address) => void, failed: (error: Error) => void): Promise<UdpSocket>
+  bind(
+    address: Address,
+    receive: (data: Buffer, from: Address) => void,
+    failed: (error: Error) => void,
+  ): Promise<UdpSocket>
   /** Whether no program receives what this host sends to the address. */
   isClosed(host: string, to: Address): Promise<boolean>
 }
@@ -32,8 +39,13 @@ export const systemUdp: Udp = {
   async bind({ host, port }, receive, failed) {
     const family = isIPv6(host) ? 6 : 4
     // Without this option Node.js looks up even an IP address, and sends later than it is told to.
-    const socket = createSocket({ type: `udp${family}`, lookup: (name, _options, found) => found(null, name, family) })
-    await new Promise<void>((resolve, reject) => socket.once('error', reject).bind(port, host, resolve))
+    const socket = createSocket({
+      type: `udp${family}`,
+      lookup: (name, _options, found) => found(null, name, family),
+    })
+    await new Promise<void>((resolve, reject) =>
+      socket.once('error', reject).bind(port, host, resolve),
+    )
     socket.removeAllListeners('error').on('error', failed)
     socket.on('message', (data, from) => receive(data, { host: from.address, port: from.port }))
     return { send: (text, to) => socket.send(text, to.port, to.host), close: () => socket.close() }
@@ -49,8 +61,11 @@ export const systemUdp: Udp = {
         socket.close()
         resolve(isClosed)
       }
-      // Only a connected socket hears of a closed port. From loopback it cannot connect with a floating address that another server has now.
-      socket.once('error', ({ code = '' }: NodeJS.ErrnoException) => end(['ECONNREFUSED', 'EINVAL', 'ENETUNREACH'].includes(code)))
+      // Only a connected socket hears of a closed port. From loopback it cannot connect with a
+      // floating address that another server has now.
+      socket.once('error', ({ code = '' }: NodeJS.ErrnoException) =>
+        end(['ECONNREFUSED', 'EINVAL', 'ENETUNREACH'].includes(code)),
+      )
       socket.once('connect', () => {
         timer = setTimeout(() => end(false), answerMaxMs)
         // Asterisk ignores an empty line.

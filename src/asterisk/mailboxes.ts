@@ -1,6 +1,6 @@
 /**
- * Exchanges mailboxes between Asterisk and the cluster. Asterisk has one place for each mailbox, which it shares with all servers, and the
- * newest change of all servers belongs there.
+ * Exchanges mailboxes between Asterisk and the cluster. Asterisk has one place for each mailbox,
+ * which it shares with all servers, and the newest change of all servers belongs there.
  */
 import type { Clock, Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
@@ -16,7 +16,10 @@ import { otherEntity } from './state-message.ts'
 /** `voicemail reload` reports all mailboxes within this time. */
 const reloadMs = 250
 
-/** A report that arrives within this time after Asterisk has accepted a mailbox can be the older of the two. */
+/**
+ * A report that arrives within this time after Asterisk has accepted a mailbox can be the older of
+ * the two.
+ */
 const crossingMs = 5000
 
 const empty = '0/0'
@@ -35,7 +38,10 @@ export class Mailboxes implements Exchange {
   readonly #options: MailboxesOptions
   readonly #cluster: ClusterChannel<'mwi'>
   readonly #mirror: Mirror
-  /** What Asterisk shows, as far as this is certain, and when it accepted this from the node. Infinity while that is on its way. */
+  /**
+   * What Asterisk shows, as far as this is certain, and when it accepted this from the node.
+   * Infinity while that is on its way.
+   */
   readonly #shown = new Map<string, { readonly value: string; toldMs?: number }>()
   /** Reports of a moment ago with the counts that their mailboxes had. */
   #unchanged = new Map<string, Report>()
@@ -56,10 +62,19 @@ export class Mailboxes implements Exchange {
   start(): void {
     const { node } = this.#options
     const { signal } = this.#listening
-    node.addEventListener('change', ({ detail }) => detail.channel === 'mwi' && this.#tell(detail.key, detail.before !== undefined), {
-      signal,
-    })
-    node.addEventListener('entry', ({ detail }) => detail.channel === 'mwi' && this.#noteEntry(detail.key), { signal })
+    node.addEventListener(
+      'change',
+      ({ detail }) =>
+        detail.channel === 'mwi' && this.#tell(detail.key, detail.before !== undefined),
+      {
+        signal,
+      },
+    )
+    node.addEventListener(
+      'entry',
+      ({ detail }) => detail.channel === 'mwi' && this.#noteEntry(detail.key),
+      { signal },
+    )
   }
 
   /** The node has had time to find the others, so no server has a message that is not known. */
@@ -79,7 +94,8 @@ export class Mailboxes implements Exchange {
   }
 
   accepted(): void {
-    for (const [mailbox, { toldMs }] of this.#shown) if (toldMs !== undefined) this.#shown.delete(mailbox)
+    for (const [mailbox, { toldMs }] of this.#shown)
+      if (toldMs !== undefined) this.#shown.delete(mailbox)
     this.#tellAll()
   }
 
@@ -99,13 +115,15 @@ export class Mailboxes implements Exchange {
     if (mailboxesIn?.test(mailbox) === false) return
     this.#unchanged.delete(mailbox)
     const isUnchanged = report.link === 'in step' && report.value === this.#known(mailbox).held
-    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.own(mailbox) !== undefined) this.#guess(mailbox, report)
+    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.own(mailbox) !== undefined)
+      this.#guess(mailbox, report)
     else this.#take(mailbox, { ...report, isShared: mailboxStorage !== 'separate' })
   }
 
   /**
-   * One mailbox with the same counts suggests shared storage: another server reported a message in between, and it was deleted here. Several at
-   * once come from `voicemail reload`. One mailbox can have several names, `100@default` and `100@device`.
+   * One mailbox with the same counts suggests shared storage: another server reported a message in
+   * between, and it was deleted here. Several at once come from `voicemail reload`. One mailbox can
+   * have several names, `100@default` and `100@device`.
    */
   #guess(mailbox: string, report: Report): void {
     this.#unchanged.set(mailbox, report)
@@ -114,7 +132,9 @@ export class Mailboxes implements Exchange {
       const reports = this.#unchanged
       this.#unchanged = new Map()
       if (this.#listening.signal.aborted) return
-      const isShared = new Set([...reports].map(([name, { value }]) => `${name.split('@')[0]} ${value}`)).size === 1
+      const isShared =
+        new Set([...reports].map(([name, { value }]) => `${name.split('@')[0]} ${value}`)).size ===
+        1
       for (const [name, same] of reports) this.#take(name, { ...same, isShared })
     })
   }
@@ -127,26 +147,38 @@ export class Mailboxes implements Exchange {
     const isChange = verdict === 'change'
     const { toldMs = Number.NEGATIVE_INFINITY } = this.#shown.get(mailbox) ?? {}
     const mayHaveCrossed =
-      report.link === 'in step' ? this.#options.clock.now() - toldMs < crossingMs : isChange && known.time !== undefined
+      report.link === 'in step'
+        ? this.#options.clock.now() - toldMs < crossingMs
+        : isChange && known.time !== undefined
     if (mayHaveCrossed) this.#shown.delete(mailbox)
     else this.#shown.set(mailbox, { value })
     if (verdict !== 'echo') this.#mirror.update(mailbox, { held: value })
-    // A message that waits on this server alone must be seen, whenever it came. A new server without one switches off no lamp of others.
+    // A message that waits on this server alone must be seen, whenever it came. A new server
+    // without one switches off no lamp of others.
     const waitsHere = counts.newMessages > 0 && this.#options.settings.mailboxStorage !== 'shared'
     const isNow = isChange && (waitsHere || report.link === 'in step')
     const isSaid = value === known.held && value === textOf(this.#cluster.get(mailbox))
     if (isNow && !isSaid) this.#cluster.publish(mailbox, counts)
-    else if (isChange && !isNow && known.time !== undefined) this.#cluster.publish(mailbox, counts, { time: timeOf(report, known) })
-    else if (this.#cluster.own(mailbox) === undefined) this.#cluster.publish(mailbox, counts, { time: 0 })
+    else if (isChange && !isNow && known.time !== undefined)
+      this.#cluster.publish(mailbox, counts, { time: timeOf(report, known) })
+    else if (this.#cluster.own(mailbox) === undefined)
+      this.#cluster.publish(mailbox, counts, { time: 0 })
     this.#tell(mailbox)
   }
 
-  /** A mailbox that is new or was withdrawn counts as empty. Earlier releases kept nothing but the entry. */
+  /**
+   * A mailbox that is new or was withdrawn counts as empty. Earlier releases kept nothing but the
+   * entry.
+   */
   #known(mailbox: string): Known {
     const own = textOf(this.#cluster.own(mailbox))
     const known = this.#mirror.get(mailbox)
     if (known.held === undefined)
-      return { ...known, held: own ?? empty, time: own === undefined ? undefined : this.#cluster.timeOf(mailbox) }
+      return {
+        ...known,
+        held: own ?? empty,
+        time: own === undefined ? undefined : this.#cluster.timeOf(mailbox),
+      }
     return this.#cluster.isUnset(mailbox) ? { told: [], held: empty } : known
   }
 
@@ -156,7 +188,10 @@ export class Mailboxes implements Exchange {
     for (const mailbox of this.#cluster.keys()) this.#tell(mailbox)
   }
 
-  /** Tells Asterisk the newest counts if it shows others. `isChange`: they replaced some that were known. */
+  /**
+   * Tells Asterisk the newest counts if it shows others. `isChange`: they replaced some that were
+   * known.
+   */
   #tell(mailbox: string, isChange = false): void {
     const { settings, link, clock } = this.#options
     if (link.state !== 'in step') return
@@ -169,7 +204,13 @@ export class Mailboxes implements Exchange {
     if (newMessages === 0 && !isChange && !this.#isSettled) return
     const shown = { value, toldMs: Number.POSITIVE_INFINITY }
     this.#shown.set(mailbox, shown)
-    const message = { type: 'mailboxstate', uniqueid: mailbox, old: oldMessages, new: newMessages, eid: otherEntity } as const
+    const message = {
+      type: 'mailboxstate',
+      uniqueid: mailbox,
+      old: oldMessages,
+      new: newMessages,
+      eid: otherEntity,
+    } as const
     link.publisher.publish(mailbox, message, () => (shown.toldMs = clock.now()))
   }
 
@@ -179,17 +220,22 @@ export class Mailboxes implements Exchange {
     if (link.state !== 'in step') return
     const { held } = this.#mirror.get(mailbox)
     // On shared storage that entry is its own last count too.
-    const counted = settings.mailboxStorage === 'shared' ? (textOf(this.#cluster.get(mailbox)) ?? held) : held
-    if (counted !== undefined) this.#mirror.update(mailbox, { held: counted, time: this.#cluster.timeOf(mailbox) })
+    const counted =
+      settings.mailboxStorage === 'shared' ? (textOf(this.#cluster.get(mailbox)) ?? held) : held
+    if (counted !== undefined)
+      this.#mirror.update(mailbox, { held: counted, time: this.#cluster.timeOf(mailbox) })
     if (held === undefined || held === counted) return
     // Its queue can still have the count from before.
     this.#mirror.tell(mailbox, held)
     const { told } = this.#mirror.get(mailbox)
-    link.afterReports(() => this.#mirror.get(mailbox).told === told && this.#mirror.update(mailbox, { told: [] }))
+    link.afterReports(
+      () => this.#mirror.get(mailbox).told === told && this.#mirror.update(mailbox, { told: [] }),
+    )
   }
 }
 
-const textOf = (counts: MailboxCounts | undefined): string | undefined => counts && `${counts.newMessages}/${counts.oldMessages}`
+const textOf = (counts: MailboxCounts | undefined): string | undefined =>
+  counts && `${counts.newMessages}/${counts.oldMessages}`
 
 function countsOf(text: string): MailboxCounts {
   const [newMessages = 0, oldMessages = 0] = text.split('/').map(Number)

@@ -1,4 +1,7 @@
-/** What a node knows of the values in its Asterisk, also over a restart of the node: reports are judged against it. */
+/**
+ * What a node knows of the values in its Asterisk, also over a restart of the node: reports are
+ * judged against it.
+ */
 import type { Journal } from './journal.ts'
 import type { Known } from './report.ts'
 
@@ -52,7 +55,10 @@ export class Mirror {
   }
 }
 
-/** Undefined for a damaged line. The node then knows nothing of the key, and takes its first report for an old one. */
+/**
+ * Undefined for a damaged line. The node then knows nothing of the key, and takes its first report
+ * for an old one.
+ */
 function parse(text: string): Known | undefined {
   try {
     const known = JSON.parse(text) as Known

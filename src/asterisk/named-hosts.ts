@@ -1,4 +1,7 @@
-/** UDP between hosts that are known by name, such as containers. Their addresses change, and the rest of the bridge sees only the names. */
+/**
+ * UDP between hosts that are known by name, such as containers. Their addresses change, and the
+ * rest of the bridge sees only the names.
+ */
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
 import type { Cancel, Clock } from '../cluster/environment.ts'
@@ -8,17 +11,25 @@ import type { Udp, UdpSocket } from './machine.ts'
 /** A container that is replaced has another address within seconds. */
 const lookupMs = 2000
 
-const addressOf = async (host: string): Promise<string> => (isIP(host) > 0 ? host : (await lookup(host, 4)).address)
+const addressOf = async (host: string): Promise<string> =>
+  isIP(host) > 0 ? host : (await lookup(host, 4)).address
 
-/** The address of this host on the network of the peer. Docker resolves the own name to that on the first network, which can be another one. */
+/**
+ * The address of this host on the network of the peer. Docker resolves the own name to that on the
+ * first network, which can be another one.
+ */
 function addressTowards(peer: string, named: string): string {
-  const cards = Object.values(networkCards()).flatMap((infos = []) => infos.filter(({ family }) => family === 'IPv4'))
+  const cards = Object.values(networkCards()).flatMap((infos = []) =>
+    infos.filter(({ family }) => family === 'IPv4'),
+  )
   const near = cards.flatMap(({ address, cidr }) => {
     const network = new BlockList()
     network.addSubnet(address, Number(cidr?.split('/')[1] ?? 32))
     return network.check(peer) ? [address] : []
   })
-  return near.includes(named) || near.includes(peer) || peer.startsWith('127.') ? named : (near[0] ?? named)
+  return near.includes(named) || near.includes(peer) || peer.startsWith('127.')
+    ? named
+    : (near[0] ?? named)
 }
 
 /** `peer` is the host of Asterisk. It need not exist yet. */
@@ -27,12 +38,18 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
   let ownAddress = ''
   const refresh = async (): Promise<void> => {
     // While the name server fails, the last address stays.
-    peerAddress = await addressOf(peer).catch(({ code }: NodeJS.ErrnoException) => (code === 'ENOTFOUND' ? undefined : peerAddress))
+    peerAddress = await addressOf(peer).catch(({ code }: NodeJS.ErrnoException) =>
+      code === 'ENOTFOUND' ? undefined : peerAddress,
+    )
   }
   return {
     async bind({ host: own, port }, receive, failed) {
       const bind = (host: string): Promise<UdpSocket> =>
-        udp.bind({ host, port }, (data, from) => receive(data, from.host === peerAddress ? { ...from, host: peer } : from), failed)
+        udp.bind(
+          { host, port },
+          (data, from) => receive(data, from.host === peerAddress ? { ...from, host: peer } : from),
+          failed,
+        )
       const named = (ownAddress = await addressOf(own))
       let socket = await bind(named)
       let isOpen = true
@@ -46,7 +63,10 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
       }
       const follow = async (): Promise<void> => {
         await refresh()
-        const wanted = isIP(own) > 0 || peerAddress === undefined ? ownAddress : addressTowards(peerAddress, named)
+        const wanted =
+          isIP(own) > 0 || peerAddress === undefined
+            ? ownAddress
+            : addressTowards(peerAddress, named)
         if (wanted !== ownAddress) await moveTo(wanted).catch(failed)
         if (isOpen && isIP(peer) === 0) cancel = clock.after(lookupMs, () => void follow())
       }
@@ -63,6 +83,7 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
         },
       }
     },
-    isClosed: async (_, { port }) => peerAddress === undefined || udp.isClosed(ownAddress, { host: peerAddress, port }),
+    isClosed: async (_, { port }) =>
+      peerAddress === undefined || udp.isClosed(ownAddress, { host: peerAddress, port }),
   }
 }

@@ -14,7 +14,10 @@ export interface PjsipOptions {
 }
 
 /** The block of pjsip.conf that makes Asterisk exchange its states with this node. */
-export function pjsipConf(settings: AsteriskSettings, { transport, hasEndpoint = true }: PjsipOptions = {}): string {
+export function pjsipConf(
+  settings: AsteriskSettings,
+  { transport, hasEndpoint = true }: PjsipOptions = {},
+): string {
   const { name, sipListen } = settings
   const outbound = (event: string): string => `type=outbound-publish
 server_uri=sip:${name}@${addressText(sipListen)}
@@ -72,7 +75,10 @@ message_context=${name}-switch${transportLine(transport)}${credentials === undef
 ${hasAddress ? identify : ''}${auth}`
 }
 
-/** The same endpoint for pjsip_wizard.conf. Asterisk reads that file also when it takes its endpoints from a database. */
+/**
+ * The same endpoint for pjsip_wizard.conf. Asterisk reads that file also when it takes its
+ * endpoints from a database.
+ */
 export function wizardConf(settings: AsteriskSettings, transport: string | undefined): string {
   const { name, sipListen, credentials } = settings
   const auth =
@@ -92,10 +98,16 @@ endpoint/message_context=${name}-switch${transportLine(transport)}
 ${auth}`
 }
 
-/** Other programs on this machine can have the same address as the node, but not one that was chosen for the node alone. */
+/**
+ * Other programs on this machine can have the same address as the node, but not one that was chosen
+ * for the node alone.
+ */
 const matchOf = ({ sipListen }: AsteriskSettings): string =>
-  sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1' ? sipListen.host : addressText(sipListen)
+  sipListen.host.startsWith('127.') && sipListen.host !== '127.0.0.1'
+    ? sipListen.host
+    : addressText(sipListen)
 
-const transportLine = (transport: string | undefined): string => (transport === undefined ? '' : `\ntransport=${escaped(transport)}`)
+const transportLine = (transport: string | undefined): string =>
+  transport === undefined ? '' : `\ntransport=${escaped(transport)}`
 
 const escaped = (text: string): string => text.replaceAll(';', '\\;')

@@ -6,7 +6,10 @@ import type { EventPackage, StateMessage } from './state-message.ts'
 import { authorize, headerOf, type SipHeaders, type SipResponse } from './sip.ts'
 import type { Credentials } from './settings.ts'
 
-/** Up to so many waiting values are published one by one. Above, only the last value of each key is published. */
+/**
+ * Up to so many waiting values are published one by one. Above, only the last value of each key is
+ * published.
+ */
 const backlogMax = 500
 
 /** A publication serves one request at a time. Four carry as much as an Asterisk can take. */
@@ -59,10 +62,16 @@ export class Publisher {
     return this.#backlog + this.#busy.size
   }
 
-  /** Begins with new publications. Values that waited are dropped: the caller publishes everything again. */
+  /**
+   * Begins with new publications. Values that waited are dropped: the caller publishes everything
+   * again.
+   */
   open(): void {
     this.close()
-    this.#publications = Array.from({ length: publicationsMax }, () => new Publication(this.#options))
+    this.#publications = Array.from(
+      { length: publicationsMax },
+      () => new Publication(this.#options),
+    )
   }
 
   close(): void {
@@ -109,7 +118,10 @@ export class Publisher {
     }
   }
 
-  /** The first value of the first key that has none on its way. A key with more values goes to the end, so that no key waits for another. */
+  /**
+   * The first value of the first key that has none on its way. A key with more values goes to the
+   * end, so that no key waits for another.
+   */
   #next(): readonly [key: string, value: Value] | undefined {
     for (const [key, values] of this.#waiting) {
       if (this.#busy.has(key)) continue
@@ -164,7 +176,10 @@ export class Publication {
     })
   }
 
-  /** Asks only whether Asterisk runs. A CANCEL that matches no request gets 481, and is never authenticated (RFC 3261, 9.2 and 22.1). */
+  /**
+   * Asks only whether Asterisk runs. A CANCEL that matches no request gets 481, and is never
+   * authenticated (RFC 3261, 9.2 and 22.1).
+   */
   ping(done: () => void): void {
     const { socket, uri } = this.#options
     const headers: SipHeaders = [
@@ -192,16 +207,26 @@ export class Publication {
     ]
     if (this.#tag !== undefined) headers.push(['sip-if-match', this.#tag])
     if (this.#challenge !== undefined && credentials !== undefined) {
-      const answer = authorize(this.#challenge.text, ++this.#challenge.uses, 'PUBLISH', uri, credentials)
+      const answer = authorize(
+        this.#challenge.text,
+        ++this.#challenge.uses,
+        'PUBLISH',
+        uri,
+        credentials,
+      )
       if (answer !== undefined) headers.push(['authorization', answer])
     }
     return headers
   }
 
-  /** Whether the response has a challenge that the credentials can answer. The same challenge again means that they are wrong. */
+  /**
+   * Whether the response has a challenge that the credentials can answer. The same challenge again
+   * means that they are wrong.
+   */
   #learns(response: SipResponse): boolean {
     const text = headerOf(response, 'www-authenticate')
-    if (response.status !== 401 || text === undefined || this.#options.credentials === undefined) return false
+    if (response.status !== 401 || text === undefined || this.#options.credentials === undefined)
+      return false
     const wasAnswered = this.#challenge?.uses === 1 && !/stale\s*=\s*"?true/i.test(text)
     this.#challenge = wasAnswered ? undefined : { text, uses: 0 }
     return !wasAnswered

@@ -1,4 +1,7 @@
-/** What a report of Asterisk means. Asterisk says what a value is, and never who set it or when, so this is decided here and nowhere else. */
+/**
+ * What a report of Asterisk means. Asterisk says what a value is, and never who set it or when, so
+ * this is decided here and nowhere else.
+ */
 
 /**
  * The state of the link with Asterisk.
@@ -6,13 +9,17 @@
  * - `absent`: it does not answer.
  * - `refused`: it answers, and does not accept this node.
  * - `starting`: it has just started, and reports what it found on its disk.
- * - `catching up`: it reports what has happened while this node did not listen, and then all that it has.
+ * - `catching up`: it reports what has happened while this node did not listen, and then all that
+ *   it has.
  * - `in step`: it reports each value when it is set.
  */
 export type LinkState = (typeof linkStates)[number]
 export const linkStates = ['absent', 'refused', 'starting', 'catching up', 'in step'] as const
 
-/** The value that Asterisk has for one key. Until the link is in step, all reports of a key are merged into one. */
+/**
+ * The value that Asterisk has for one key. Until the link is in step, all reports of a key are
+ * merged into one.
+ */
 export interface Report {
   readonly value: string
   /** Of merged reports: the value of the first one. */
@@ -26,19 +33,31 @@ export interface Report {
 export interface Known {
   /** The value of the last report. */
   readonly held?: string | undefined
-  /** Values that Asterisk can still report although no phone or program sets them, mostly because the node has told them. The newest one is last. */
+  /**
+   * Values that Asterisk can still report although no phone or program sets them, mostly because
+   * the node has told them. The newest one is last.
+   */
   readonly told: readonly string[]
-  /** Of a key in Asterisk's database: values that it had so lately that its disk can still have them. */
+  /**
+   * Of a key in Asterisk's database: values that it had so lately that its disk can still have
+   * them.
+   */
   readonly unsaved?: readonly string[] | undefined
   /** The time of the newest entry in the cluster, when Asterisk last had its value. */
   readonly time?: number | undefined
 }
 
-/** A change was made by a person or a program. A repetition is an old value, and an echo is one that came from this node. */
+/**
+ * A change was made by a person or a program. A repetition is an old value, and an echo is one that
+ * came from this node.
+ */
 export type Verdict = 'change' | 'repetition' | 'echo'
 
 /** Only a change may replace a value that another server has set. */
-export function judge({ value, first, link, isShared = false }: Report, { held, told }: Known): Verdict {
+export function judge(
+  { value, first, link, isShared = false }: Report,
+  { held, told }: Known,
+): Verdict {
   if (told.includes(value)) return 'echo'
   if (link === 'in step') return value !== held || isShared ? 'change' : 'repetition'
   // Of a key that the node knows nothing about, the first value can have any age.
@@ -46,7 +65,9 @@ export function judge({ value, first, link, isShared = false }: Report, { held, 
 }
 
 /**
- * The time of a change for the cluster, or undefined for the present. Of a change that the node missed, it knows only that it followed the
- * entry that Asterisk had. So it replaces this entry, and none that was written since.
+ * The time of a change for the cluster, or undefined for the present. Of a change that the node
+ * missed, it knows only that it followed the entry that Asterisk had. So it replaces this entry,
+ * and none that was written since.
  */
-export const timeOf = ({ link }: Report, { time = 0 }: Known): number | undefined => (link === 'in step' ? undefined : time + 1)
+export const timeOf = ({ link }: Report, { time = 0 }: Known): number | undefined =>
+  link === 'in step' ? undefined : time + 1

@@ -16,16 +16,25 @@ export interface AsteriskSettings {
   readonly name: string
   /** Only for an endpoint to which the user added `auth`. */
   readonly credentials?: Credentials
-  /** Which devices and mailboxes are taken from Asterisk (in), and which ones it is told (out). Default: all. */
+  /**
+   * Which devices and mailboxes are taken from Asterisk (in), and which ones it is told (out).
+   * Default: all.
+   */
   readonly devicesIn?: RegExp
   readonly devicesOut?: RegExp
-  /** Devices that mean something else on each server. They are neither taken nor told, unless the newest entry of a device counts. */
+  /**
+   * Devices that mean something else on each server. They are neither taken nor told, unless the
+   * newest entry of a device counts.
+   */
   readonly devicesLocal?: RegExp
   /** The switches of users that are the same on all servers. Default: none. */
   readonly follow?: readonly ('dnd' | 'forwarding')[]
   readonly mailboxesIn?: RegExp
   readonly mailboxesOut?: RegExp
-  /** Whether all servers read the same voicemail messages. Default: `auto`, which means that this is not known. */
+  /**
+   * Whether all servers read the same voicemail messages. Default: `auto`, which means that this is
+   * not known.
+   */
   readonly mailboxStorage?: 'auto' | 'separate' | 'shared'
 }
 
@@ -34,4 +43,5 @@ export interface Credentials {
   readonly password: string
 }
 
-export const addressText = ({ host, port }: Address): string => (host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`)
+export const addressText = ({ host, port }: Address): string =>
+  host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`

@@ -4,15 +4,27 @@ import { every, type Cancel, type Clock, type Log } from '../cluster/environment
 import { LampfieldError } from '../model/error.ts'
 import type { Udp, UdpSocket } from './machine.ts'
 import { addressText, type Address } from './settings.ts'
-import { formatResponse, formatSip, headerOf, parseSip, type SipHeaders, type SipRequest, type SipResponse } from './sip.ts'
+import {
+  formatResponse,
+  formatSip,
+  headerOf,
+  parseSip,
+  type SipHeaders,
+  type SipRequest,
+  type SipResponse,
+} from './sip.ts'
 
-/** The first pause before a request is repeated (timer T1 of RFC 3261), and all others: Asterisk runs on the same machine. */
+/**
+ * The first pause before a request is repeated (timer T1 of RFC 3261), and all others: Asterisk
+ * runs on the same machine.
+ */
 const firstPauseMs = 500
 const pauseMs = 1000
 
 /**
- * An Asterisk that starts ignores everything until it is ready, answers too, and repeats its own requests only after 0.5, 1, 2 and 4 s. So
- * its first requests are answered again and again, for as long as it repeats them.
+ * An Asterisk that starts ignores everything until it is ready, answers too, and repeats its own
+ * requests only after 0.5, 1, 2 and 4 s. So its first requests are answered again and again, for as
+ * long as it repeats them.
  */
 const answerPauseMs = 50
 const answerMaxMs = 32_000
@@ -106,11 +118,21 @@ export class SipSocket {
   }
 
   /** Sends a request and repeats it until a final response comes or it is cancelled. */
-  request(method: string, uri: string, headers: SipHeaders, body: string, answered: (response: SipResponse) => void): Cancel {
+  request(
+    method: string,
+    uri: string,
+    headers: SipHeaders,
+    body: string,
+    answered: (response: SipResponse) => void,
+  ): Cancel {
     const { listen, clock } = this.#options
     const branch = `z9hG4bK${this.#run}-${++this.#requests}`
     const via = `SIP/2.0/UDP ${addressText(listen)};rport;branch=${branch}`
-    const text = formatSip(`${method} ${uri} SIP/2.0`, [['via', via], ['max-forwards', '70'], ...headers], body)
+    const text = formatSip(
+      `${method} ${uri} SIP/2.0`,
+      [['via', via], ['max-forwards', '70'], ...headers],
+      body,
+    )
     const pending: Pending = {
       answered,
       send: (nextPauseMs) => {
@@ -137,7 +159,8 @@ export class SipSocket {
     }
     const message = this.#read(() => parseSip(data))
     if (message === undefined) return
-    if ('method' in message && message.method === 'PUBLISH' && port !== this.peer.port) this.peer = { ...peer, port }
+    if ('method' in message && message.method === 'PUBLISH' && port !== this.peer.port)
+      this.peer = { ...peer, port }
     heard()
     if ('status' in message) {
       this.#isRead()

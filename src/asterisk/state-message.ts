@@ -21,18 +21,34 @@ export type StateMessage =
       readonly cachable: 0 | 1
       readonly eid: EntityId
     }
-  | { readonly type: 'mailboxstate'; readonly uniqueid: string; readonly old: number; readonly new: number; readonly eid: EntityId }
+  | {
+      readonly type: 'mailboxstate'
+      readonly uniqueid: string
+      readonly old: number
+      readonly new: number
+      readonly eid: EntityId
+    }
 
-/** Reads a body that Asterisk sent. Throws an `invalid-argument` error that says what is wrong with it. */
+/**
+ * Reads a body that Asterisk sent. Throws an `invalid-argument` error that says what is wrong with
+ * it.
+ */
 export function parseStateMessage(text: string): StateMessage {
   const fields = parseObject(text)
   const eid = parseEntityId(textOf(fields, 'eid'))
   const type = textOf(fields, 'type')
   if (type === 'refresh') return { type, eid }
   if (type === 'mailboxstate') {
-    return { type, uniqueid: textOf(fields, 'uniqueid'), old: countOf(fields['old']), new: countOf(fields['new']), eid }
+    return {
+      type,
+      uniqueid: textOf(fields, 'uniqueid'),
+      old: countOf(fields['old']),
+      new: countOf(fields['new']),
+      eid,
+    }
   }
-  if (type !== 'devicestate') throw invalid(`Asterisk published the unknown type "${type.slice(0, 40)}"`)
+  if (type !== 'devicestate')
+    throw invalid(`Asterisk published the unknown type "${type.slice(0, 40)}"`)
   const state = textOf(fields, 'state')
   return {
     type,
@@ -61,33 +77,56 @@ function textOf(fields: Readonly<Record<string, unknown>>, name: string): string
 }
 
 /** Asterisk accepts negative counts, which can only mean none. */
-const countOf = (value: unknown): number => (Number.isInteger(value) ? Math.min(Math.max(value as number, 0), messagesMax) : 0)
+const countOf = (value: unknown): number =>
+  Number.isInteger(value) ? Math.min(Math.max(value as number, 0), messagesMax) : 0
 
-/** Asterisk does not report what it is told under this entity ID. No network card has an address with this first byte. */
+/**
+ * Asterisk does not report what it is told under this entity ID. No network card has an address
+ * with this first byte.
+ */
 export const otherEntity: EntityId = '03:00:00:00:00:00'
 
 /** Names that no phone watches, and that the usual filters let pass. */
 const marks = { device: 'Custom:lampfield-mark-', mailbox: 'lampfield-mark@default' }
 
-/** A message with a number and no effect. Asterisk does not keep the device, and the mailbox has no new messages. */
+/**
+ * A message with a number and no effect. Asterisk does not keep the device, and the mailbox has no
+ * new messages.
+ */
 export const markMessage = (event: EventPackage, number: number, eid: EntityId): StateMessage =>
   event === 'asterisk-mwi'
     ? { type: 'mailboxstate', uniqueid: marks.mailbox, old: number, new: 0, eid }
-    : { type: 'devicestate', device: `${marks.device}${number}`, state: 'NOT_INUSE', cachable: 0, eid }
+    : {
+        type: 'devicestate',
+        device: `${marks.device}${number}`,
+        state: 'NOT_INUSE',
+        cachable: 0,
+        eid,
+      }
 
 /** The number of a mark, or undefined for any other message. */
 export function markOf(message: StateMessage): number | undefined {
-  if (message.type === 'mailboxstate') return message.uniqueid === marks.mailbox ? message.old : undefined
+  if (message.type === 'mailboxstate')
+    return message.uniqueid === marks.mailbox ? message.old : undefined
   return message.type === 'devicestate' && message.device.startsWith(marks.device)
     ? Number(message.device.slice(marks.device.length))
     : undefined
 }
 
-/** The key and the value of a message: a device and its state, or a mailbox and `new/old`. Undefined if nothing of it can be kept. */
-export function reportOf(message: Exclude<StateMessage, { type: 'refresh' }>): readonly [key: string, value: string] | undefined {
+/**
+ * The key and the value of a message: a device and its state, or a mailbox and `new/old`. Undefined
+ * if nothing of it can be kept.
+ */
+export function reportOf(
+  message: Exclude<StateMessage, { type: 'refresh' }>,
+): readonly [key: string, value: string] | undefined {
   const [key, value] =
-    message.type === 'mailboxstate' ? [message.uniqueid, `${message.new}/${message.old}`] : [message.device, message.state]
-  // Asterisk says of all phones but analogue ones that their state counts until the next one. This exception is its mistake.
-  const isPassing = message.type === 'devicestate' && message.cachable === 0 && !/^DAHDI\/\d+$/i.test(key)
+    message.type === 'mailboxstate'
+      ? [message.uniqueid, `${message.new}/${message.old}`]
+      : [message.device, message.state]
+  // Asterisk says of all phones but analogue ones that their state counts until the next one. This
+  // exception is its mistake.
+  const isPassing =
+    message.type === 'devicestate' && message.cachable === 0 && !/^DAHDI\/\d+$/i.test(key)
   return isPassing || nameFault(key) !== undefined ? undefined : [key, value]
 }

@@ -1,4 +1,7 @@
-/** Reads the switches of many users with one message. Asterisk logs each step of a dialplan, so a message for each key would fill its log. */
+/**
+ * Reads the switches of many users with one message. Asterisk logs each step of a dialplan, so a
+ * message for each key would fill its log.
+ */
 import type { Cancel } from '../cluster/environment.ts'
 import { newMessageId, sendToDialplan } from './dialplan-message.ts'
 import type { AsteriskSettings } from './settings.ts'
@@ -8,7 +11,10 @@ import { followedKinds, surveyedUsersMax, switches } from './switch-table.ts'
 export interface SurveyOptions {
   readonly socket: SipSocket
   readonly settings: AsteriskSettings
-  /** Gets each key of the users. The value is undefined if Asterisk did not tell it, as with the dialplan of release 0.5. */
+  /**
+   * Gets each key of the users. The value is undefined if Asterisk did not tell it, as with the
+   * dialplan of release 0.5.
+   */
   readonly onKey: (key: string, value: string | undefined) => void
 }
 

@@ -1,6 +1,7 @@
 /**
- * Switches whose lamp is a device, and whose effect on calls is a key of Asterisk's database, with the names that FreePBX gives them. The node
- * reaches the database through the dialplan in this file: a SIP message needs no further right on the server.
+ * Switches whose lamp is a device, and whose effect on calls is a key of Asterisk's database, with
+ * the names that FreePBX gives them. The node reaches the database through the dialplan in this
+ * file: a SIP message needs no further right on the server.
  */
 import { forwardings } from '../model/database.ts'
 import type { DeviceState } from '../model/device-state.ts'
@@ -13,14 +14,22 @@ export interface Switch {
   readonly lamp: string
   /** Each phone of a user has a further lamp: this text and the number of the phone. */
   readonly phoneLamp?: string
-  /** The state of the lamps and the value of the key, in each position. An empty value deletes the key. */
+  /**
+   * The state of the lamps and the value of the key, in each position. An empty value deletes the
+   * key.
+   */
   readonly on: { readonly lamp: DeviceState; readonly value: string | undefined }
   readonly off: { readonly lamp: DeviceState; readonly value: string }
 }
 
 /** The value of a forwarding is its target, which the lamp does not tell. */
 export const switches = {
-  night: { key: 'DAYNIGHT/C', lamp: 'Custom:DAYNIGHT', on: { lamp: 'INUSE', value: 'NIGHT' }, off: { lamp: 'NOT_INUSE', value: 'DAY' } },
+  night: {
+    key: 'DAYNIGHT/C',
+    lamp: 'Custom:DAYNIGHT',
+    on: { lamp: 'INUSE', value: 'NIGHT' },
+    off: { lamp: 'NOT_INUSE', value: 'DAY' },
+  },
   dnd: {
     key: 'DND/',
     lamp: 'Custom:DND',
@@ -40,7 +49,10 @@ export const switches = {
 export type SwitchKind = keyof typeof switches
 export type UserKind = Exclude<SwitchKind, 'night'>
 
-/** All that a value can contain. None of it has a meaning in an expression or in the arguments of an application. */
+/**
+ * All that a value can contain. None of it has a meaning in an expression or in the arguments of an
+ * application.
+ */
 const characters = '0-9a-zA-Z+*#'
 const valuePattern = new RegExp(`^[${characters}]{0,40}$`)
 
@@ -52,11 +64,17 @@ export function numberIn(name: string, prefix: string): string | undefined {
   return name.startsWith(prefix) && /^\d{1,20}$/.test(number) ? number : undefined
 }
 
-/** The switches of users that these settings share. Every program on the server can send a message, so a forwarding needs credentials. */
+/**
+ * The switches of users that these settings share. Every program on the server can send a message,
+ * so a forwarding needs credentials.
+ */
 export const followedKinds = ({ follow = [], credentials }: AsteriskSettings): UserKind[] =>
   [...new Set(follow)].filter((kind) => kind !== 'forwarding' || credentials !== undefined)
 
-/** The context for messages of the node. A night switch has its number as the extension, and its mode as the body. */
+/**
+ * The context for messages of the node. A night switch has its number as the extension, and its
+ * mode as the body.
+ */
 export function switchDialplan(settings: AsteriskSettings): string {
   const entry = `${switches.night.key}\${EXTEN}`
   const night = `; FreePBX routes calls by this database. The node sends the mode of a day/night switch that all servers share.
@@ -68,7 +86,11 @@ exten => _X!,1,Set(mode=\${FILTER(A-Z,\${MESSAGE(body)})})
 `
   const kinds = followedKinds(settings)
   if (kinds.length === 0) return night
-  return [night, ...kinds.map((kind) => userDialplan(kind, settings)), surveyDialplan(kinds, settings)].join('\n')
+  return [
+    night,
+    ...kinds.map((kind) => userDialplan(kind, settings)),
+    surveyDialplan(kinds, settings),
+  ].join('\n')
 }
 
 /** One message reads the switches of so many users. */
@@ -76,22 +98,31 @@ export const surveyedUsersMax = 40
 
 /** A loop would log some lines for each user, so one step reads all keys. */
 function surveyDialplan(kinds: readonly UserKind[], settings: AsteriskSettings): string {
-  const numbers = Array.from({ length: surveyedUsersMax }, (_, index) => `\${CUT(fields,/,${index + 2})}`)
-  const values = numbers.flatMap((number) => kinds.map((kind) => `\${DB(${switches[kind].key}${number})}`))
+  const numbers = Array.from(
+    { length: surveyedUsersMax },
+    (_, index) => `\${CUT(fields,/,${index + 2})}`,
+  )
+  const values = numbers.flatMap((number) =>
+    kinds.map((kind) => `\${DB(${switches[kind].key}${number})}`),
+  )
   return `; The body is ID/NUMBER/NUMBER… The answer is ID, and for each number its ${kinds.join(' and ')}.
 exten => read,1,Set(fields=\${FILTER(0-9a-f/,\${MESSAGE(body)})})
  same => n,Set(MESSAGE(body)=\${CUT(fields,/,1)}/${values.join('/')})
 ${sendAnswer(settings)}`
 }
 
-/** The message still has the address that it came with, for which MessageSend would log a warning. */
+/**
+ * The message still has the address that it came with, for which MessageSend would log a warning.
+ */
 const sendAnswer = ({ name, sipListen }: AsteriskSettings): string => ` same => n,Set(MESSAGE(to)=)
  same => n,MessageSend(pjsip:${name}/sip:${name}@${addressText(sipListen)})
 `
 
 function userDialplan(kind: UserKind, settings: AsteriskSettings): string {
   const { key, lamp, phoneLamp, on, off } = switches[kind]
-  const [id, number, old, value, light] = [1, 2, 3, 4, 5].map((field) => `\${CUT(fields,/,${field})}`)
+  const [id, number, old, value, light] = [1, 2, 3, 4, 5].map(
+    (field) => `\${CUT(fields,/,${field})}`,
+  )
   const entry = `${key}${number}`
   return `; The body is ID/NUMBER/OLD/NEW. ${key}NUMBER becomes NEW if it still is OLD, and the lamps follow. With /light at the end they
 ; follow in any case. The answer is ID/VALUE.

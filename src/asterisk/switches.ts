@@ -1,9 +1,10 @@
 /**
- * Keeps the keys of Asterisk's database by which calls are routed equal on all servers: see the table in `switch-table.ts`. The cluster has a
- * night switch as its lamp, and the switch of a user as a text under the name of its key. A report of a user's lamp makes the node read the key.
+ * Keeps the keys of Asterisk's database by which calls are routed equal on all servers: see the
+ * table in `switch-table.ts`. The cluster has a night switch as its lamp, and the switch of a user
+ * as a text under the name of its key. A report of a user's lamp makes the node read the key.
  *
- * Lamp and key change in either order, and each can change alone. So the node compares them until they agree, and reads all keys in turn. The key
- * decides, since calls follow it.
+ * Lamp and key change in either order, and each can change alone. So the node compares them until
+ * they agree, and reads all keys in turn. The key decides, since calls follow it.
  */
 import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
@@ -18,17 +19,33 @@ import { judge, timeOf, type LinkState, type Report } from './report.ts'
 import type { AsteriskSettings } from './settings.ts'
 import type { SipSocket } from './sip-socket.ts'
 import { Survey } from './survey.ts'
-import { followedKinds, isSwitchValue, numberIn, switches, type SwitchKind, type UserKind } from './switch-table.ts'
+import {
+  followedKinds,
+  isSwitchValue,
+  numberIn,
+  switches,
+  type SwitchKind,
+  type UserKind,
+} from './switch-table.ts'
 
-/** A new target of a forwarding leaves its lamp as it is, and newer Asterisks do not report that. So targets are read this often. */
+/**
+ * A new target of a forwarding leaves its lamp as it is, and newer Asterisks do not report that. So
+ * targets are read this often.
+ */
 const rereadMs = 10_000
 /** So many of the other keys are read each time. */
 const sweepKeys = 20
 
-/** A lamp that has differed from its key for this time is no longer the first half of a change, and is corrected. */
+/**
+ * A lamp that has differed from its key for this time is no longer the first half of a change, and
+ * is corrected.
+ */
 const correctMs = 5000
 
-/** Asterisk saves its database once a second. A crash takes it back to an earlier value, at most by this time. */
+/**
+ * Asterisk saves its database once a second. A crash takes it back to an earlier value, at most by
+ * this time.
+ */
 const savedMs = 5000
 
 export interface SwitchesOptions {
@@ -55,7 +72,10 @@ interface Task {
   readonly link: LinkState
 }
 
-/** The message that is on its way. There is one at a time, because the dialplan can run them in another order than they were sent. */
+/**
+ * The message that is on its way. There is one at a time, because the dialplan can run them in
+ * another order than they were sent.
+ */
 interface Question {
   readonly id: string
   readonly key: string
@@ -88,17 +108,23 @@ export class Switches {
     this.#options = options
     this.#cluster = new ClusterChannel(node, 'shared_db', log)
     this.#mirror = new Mirror(switched)
-    this.#differences = new Differences(options.clock, (sentence) => options.setProblem('difference', sentence))
+    this.#differences = new Differences(options.clock, (sentence) =>
+      options.setProblem('difference', sentence),
+    )
     this.#survey = new Survey({ ...options, onKey: (key, value) => this.#surveyed(key, value) })
-    // Every member of the cluster can write a target, and without a key everyone on the network can be a member.
+    // Every member of the cluster can write a target, and without a key everyone on the network can
+    // be a member.
     this.#kinds = followedKinds(settings).filter((kind) => kind !== 'forwarding' || node.keyed)
   }
 
   /** Why forwardings are not shared, although the settings ask for it. */
   get obstacle(): string | undefined {
     const { node, settings } = this.#options
-    if (settings.follow?.includes('forwarding') !== true || this.#kinds.includes('forwarding')) return undefined
-    const need = node.keyed ? 'credentials for Asterisk: run' : 'a cluster key: make one with "lampfield invite", and then run'
+    if (settings.follow?.includes('forwarding') !== true || this.#kinds.includes('forwarding'))
+      return undefined
+    const need = node.keyed
+      ? 'credentials for Asterisk: run'
+      : 'a cluster key: make one with "lampfield invite", and then run'
     return `Forwardings are not shared. They send calls to any number, so they need ${need} "lampfield asterisk setup".`
   }
 
@@ -111,7 +137,11 @@ export class Switches {
     const { node, clock } = this.#options
     const { signal } = this.#listening
     for (const name of ['change', 'entry'] as const) {
-      node.addEventListener(name, ({ detail }) => detail.channel === 'shared_db' && this.#clusterChanged(detail.key), { signal })
+      node.addEventListener(
+        name,
+        ({ detail }) => detail.channel === 'shared_db' && this.#clusterChanged(detail.key),
+        { signal },
+      )
     }
     signal.addEventListener(
       'abort',
@@ -119,7 +149,9 @@ export class Switches {
     )
   }
 
-  /** The node has had time to find the others, so a key that it does not know is new to the cluster. */
+  /**
+   * The node has had time to find the others, so a key that it does not know is new to the cluster.
+   */
   settle(): void {
     this.#isSettled = true
     for (const key of this.#mirror.keys()) this.#clusterChanged(key)
@@ -132,7 +164,10 @@ export class Switches {
     this.#endQuestion()
   }
 
-  /** Makes Asterisk route calls by the state of a shared device, if this is the lamp of a night switch. */
+  /**
+   * Makes Asterisk route calls by the state of a shared device, if this is the lamp of a night
+   * switch.
+   */
   steer(device: string, state: DeviceState): void {
     const { key, lamp, on, off } = switches.night
     const number = numberIn(device, lamp)
@@ -175,18 +210,21 @@ export class Switches {
     this.#endQuestion()
     this.#differences.endAll()
     for (const [key, task] of this.#tasks) this.#tasks.set(key, { ...task, link: 'catching up' })
-    for (const key of [...this.#mirror.keys(), ...this.#cluster.keys()]) this.#compare(key, 'catching up')
+    for (const key of [...this.#mirror.keys(), ...this.#cluster.keys()])
+      this.#compare(key, 'catching up')
     this.#askNext()
   }
 
   #reread(): void {
     if (this.#options.link.state !== 'in step') return
-    for (const number of this.#modes.keys()) this.#add(switches.night.key + number, { kind: 'night', number, link: 'in step' })
+    for (const number of this.#modes.keys())
+      this.#add(switches.night.key + number, { kind: 'night', number, link: 'in step' })
     const keys = [...new Set([...this.#mirror.keys(), ...this.#lamps.keys()])]
     const from = this.#swept < keys.length ? this.#swept : 0
     this.#swept = from + sweepKeys
     const due = keys.filter((key, index) => {
-      const hasTarget = key.startsWith(switches.forwarding.key) && Boolean(this.#mirror.get(key).held)
+      const hasTarget =
+        key.startsWith(switches.forwarding.key) && Boolean(this.#mirror.get(key).held)
       return hasTarget || (index >= from && index < this.#swept)
     })
     this.#survey.read([...new Set(due.flatMap((key) => this.#switchOf(key)?.number ?? []))])
@@ -203,10 +241,15 @@ export class Switches {
     else this.#clusterChanged(key)
   }
 
-  /** The value that Asterisk must have. Undefined if the cluster has none, or one that is no value of a switch. */
+  /**
+   * The value that Asterisk must have. Undefined if the cluster has none, or one that is no value
+   * of a switch.
+   */
   #wanted(key: string): string | undefined {
     const value = this.#cluster.get(key) ?? (this.#cluster.isUnset(key) ? '' : undefined)
-    return value !== undefined && isSwitchValue(value) && this.#options.settings.mode === 'bridge' ? value : undefined
+    return value !== undefined && isSwitchValue(value) && this.#options.settings.mode === 'bridge'
+      ? value
+      : undefined
   }
 
   #clusterChanged(key: string): void {
@@ -214,9 +257,12 @@ export class Switches {
     const wanted = this.#wanted(key)
     if (this.#options.link.state !== 'in step' || this.#switchOf(key) === undefined) return
     if (wanted === undefined) {
-      // No server has set it yet. Any change must count more than this value, whose age is not known.
-      if (this.#isSettled && held && this.#cluster.timeOf(key) === undefined) this.#cluster.publish(key, held, { time: 0 })
-    } else if (wanted !== held || told.length > 0) this.#compare(key, held === undefined ? 'catching up' : 'in step')
+      // No server has set it yet. Any change must count more than this value, whose age is not
+      // known.
+      if (this.#isSettled && held && this.#cluster.timeOf(key) === undefined)
+        this.#cluster.publish(key, held, { time: 0 })
+    } else if (wanted !== held || told.length > 0)
+      this.#compare(key, held === undefined ? 'catching up' : 'in step')
     else this.#mirror.update(key, { time: this.#cluster.timeOf(key) })
   }
 
@@ -239,7 +285,8 @@ export class Switches {
 
   #askNext(): void {
     const { link, clock } = this.#options
-    if (this.#question !== undefined || link.state !== 'in step' || this.#listening.signal.aborted) return
+    if (this.#question !== undefined || link.state !== 'in step' || this.#listening.signal.aborted)
+      return
     // A night switch does not wait for all users, whose dialplan can be missing.
     const tasks = [...this.#tasks]
     const next = tasks.find(([, { kind }]) => kind === 'night') ?? tasks[0]
@@ -250,15 +297,28 @@ export class Switches {
     const { held } = this.#mirror.get(key)
     // A key that was never read is read first.
     const value = held === undefined ? '' : (this.#wanted(key) ?? held)
-    const question: Question = { id: newMessageId(), key, task, writes: value !== (held ?? ''), cancel: [] }
+    const question: Question = {
+      id: newMessageId(),
+      key,
+      task,
+      writes: value !== (held ?? ''),
+      cancel: [],
+    }
     this.#question = question
     question.cancel.push(clock.after(retryMs, () => this.#retry(question)))
     if (question.writes) this.#mirror.tell(key, value)
-    if (task.kind === 'night') return this.#send(question, task.number, this.#modes.get(task.number)!)
+    if (task.kind === 'night')
+      return this.#send(question, task.number, this.#modes.get(task.number)!)
     // The cluster itself steers a lamp whose newest entry counts.
-    const mayCorrect = this.#options.settings.mode === 'bridge' && !this.#options.isLatest(switches[task.kind].lamp + task.number)
+    const mayCorrect =
+      this.#options.settings.mode === 'bridge' &&
+      !this.#options.isLatest(switches[task.kind].lamp + task.number)
     const light = mayCorrect && this.#differences.ageMs(key) >= correctMs ? ['light'] : []
-    this.#send(question, task.kind, [question.id, task.number, held ?? '', value, ...light].join('/'))
+    this.#send(
+      question,
+      task.kind,
+      [question.id, task.number, held ?? '', value, ...light].join('/'),
+    )
   }
 
   #send(question: Question, extension: string, body: string): void {
@@ -272,12 +332,23 @@ export class Switches {
     question.cancel.push(cancel)
   }
 
-  /** A plain Asterisk has no dialplan for it, and needs none. Only the setup for FreePBX makes the lamps of night switches local. */
+  /**
+   * A plain Asterisk has no dialplan for it, and needs none. Only the setup for FreePBX makes the
+   * lamps of night switches local.
+   */
   #nightRefused(question: Question): void {
     const remedy = 'run "lampfield asterisk setup"'
-    if (this.#options.settings.devicesLocal?.test(switches.night.lamp + question.task.number) === true)
-      this.#differs(question, `Calls on this server do not follow the day/night switch of all servers, ${question.key}: ${remedy}.`)
-    else this.#warnOnce(`calls on this server do not follow the day/night switch of all servers. If it has FreePBX, ${remedy}`)
+    if (
+      this.#options.settings.devicesLocal?.test(switches.night.lamp + question.task.number) === true
+    )
+      this.#differs(
+        question,
+        `Calls on this server do not follow the day/night switch of all servers, ${question.key}: ${remedy}.`,
+      )
+    else
+      this.#warnOnce(
+        `calls on this server do not follow the day/night switch of all servers. If it has FreePBX, ${remedy}`,
+      )
   }
 
   /** The dialplan sent a message. */
@@ -289,14 +360,21 @@ export class Switches {
     const value = body.slice(question.id.length + 1).trim()
     // The question is asked again after a pause.
     if (question.writes && value === this.#mirror.get(key).held)
-      return this.#differs(question, `Asterisk does not write ${key}, so it differs from the other servers: see its log.`)
+      return this.#differs(
+        question,
+        `Asterisk does not write ${key}, so it differs from the other servers: see its log.`,
+      )
     this.#endQuestion()
     this.#options.setProblem('dialplan', undefined)
     if (isSwitchValue(value)) {
       if (value !== this.#mirror.get(key).held) this.#differences.end(key)
       this.#compareLamp(question, value !== '')
       this.#take(key, { value, first: value, link: task.link })
-    } else this.#differs(question, `${key} stays on this server, because its value has other characters than digits, letters, +, * and #.`)
+    } else
+      this.#differs(
+        question,
+        `${key} stays on this server, because its value has other characters than digits, letters, +, * and #.`,
+      )
     this.#askNext()
   }
 
@@ -312,7 +390,9 @@ export class Switches {
   }
 
   #differs({ key, task }: Question, sentence: string | undefined): void {
-    this.#differences.note(key, sentence, () => this.#add(key, this.#tasks.get(key) ?? { ...task, link: 'in step' }))
+    this.#differences.note(key, sentence, () =>
+      this.#add(key, this.#tasks.get(key) ?? { ...task, link: 'in step' }),
+    )
   }
 
   #take(key: string, report: Report): void {
@@ -321,11 +401,15 @@ export class Switches {
     const { value } = report
     // A switch that was never used is off.
     const before = known.held ?? ''
-    const unsaved = before === value ? known.unsaved : [...new Set([...(known.unsaved ?? []), before])]
+    const unsaved =
+      before === value ? known.unsaved : [...new Set([...(known.unsaved ?? []), before])]
     this.#mirror.update(key, { held: value, told: [], unsaved })
     if (unsaved !== undefined) {
       clock.after(savedMs, () => {
-        const isSaved = link.state === 'in step' && this.#mirror.get(key).unsaved === unsaved && !this.#listening.signal.aborted
+        const isSaved =
+          link.state === 'in step' &&
+          this.#mirror.get(key).unsaved === unsaved &&
+          !this.#listening.signal.aborted
         if (isSaved) this.#mirror.update(key, { unsaved: undefined })
       })
     }

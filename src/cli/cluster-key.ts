@@ -14,7 +14,10 @@ export const clusterKeyText = (keys: readonly Uint8Array[]): string =>
 /** The text of a file with a new cluster key. */
 export const newClusterKey = (): string => clusterKeyText([randomBytes(32)])
 
-/** The cluster keys of a file, of 32 bytes each. A node connects with the first one, and accepts all. */
+/**
+ * The cluster keys of a file, of 32 bytes each. A node connects with the first one, and accepts
+ * all.
+ */
 export function readClusterKeys(file: string): readonly Uint8Array[] {
   const { text } = readSecretFile(file, 'the cluster key')
   const words = text.split('\n').flatMap((line, index) =>
@@ -31,5 +34,7 @@ export function readClusterKeys(file: string): readonly Uint8Array[] {
   })
   if (keys.length > 0 && keys.length <= keysMax) return keys
   const reason = keys.length === 0 ? 'has no cluster key' : `has more than ${keysMax} cluster keys`
-  throw invalid(`${file} ${reason}: copy it from another server of the cluster, or make the first one with "lampfield invite"`)
+  throw invalid(
+    `${file} ${reason}: copy it from another server of the cluster, or make the first one with "lampfield invite"`,
+  )
 }

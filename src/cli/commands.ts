@@ -9,7 +9,17 @@ import { csvOf } from './database-files.ts'
 import { durationMs, lifetimeMs } from './duration.ts'
 import { wholeNumber } from './settings.ts'
 import { asteriskStatus, setupAdvice } from './setup/status.ts'
-import { dateText, durationText, expiryColumn, paint, table, timeText, valueText, type Output, type Terminal } from './terminal.ts'
+import {
+  dateText,
+  durationText,
+  expiryColumn,
+  paint,
+  table,
+  timeText,
+  valueText,
+  type Output,
+  type Terminal,
+} from './terminal.ts'
 
 /** A command of `lampfield`. */
 export interface Command {
@@ -34,7 +44,12 @@ export interface Call {
 
 /** A command that prints an answer of the node, for people or with `--json`. */
 interface Query<Answer> extends Omit<Command, 'run'> {
-  readonly ask: (client: ControlClient, args: readonly string[], options: Call['options'], env: Terminal['env']) => Promise<Answer>
+  readonly ask: (
+    client: ControlClient,
+    args: readonly string[],
+    options: Call['options'],
+    env: Terminal['env'],
+  ) => Promise<Answer>
   readonly show: (answer: Answer, output: Output, client: ControlClient) => string | Promise<string>
   readonly isWell?: (answer: Answer, options: Call['options']) => boolean
 }
@@ -45,14 +60,19 @@ function query<Answer>({ ask, show, isWell = () => true, ...command }: Query<Ans
     options: { ...command.options, '--json': 'print JSON' },
     async run({ args, options, terminal: { stdout, env }, client }) {
       const answer = await ask(client, args, options, env)
-      stdout.write(`${options['json'] === undefined ? await show(answer, stdout, client) : JSON.stringify(answer, undefined, 2)}\n`)
+      stdout.write(
+        `${options['json'] === undefined ? await show(answer, stdout, client) : JSON.stringify(answer, undefined, 2)}\n`,
+      )
       return isWell(answer, options)
     },
   }
 }
 
-const forOption = { '--for <duration>': 'let it expire after this time, such as 30s or 1h30m, unless it is set again' }
-const ttlOf = ({ for: duration }: Call['options']): number | undefined => (duration === undefined ? undefined : lifetimeMs(duration))
+const forOption = {
+  '--for <duration>': 'let it expire after this time, such as 30s or 1h30m, unless it is set again',
+}
+const ttlOf = ({ for: duration }: Call['options']): number | undefined =>
+  duration === undefined ? undefined : lifetimeMs(duration)
 
 /** All commands that ask the running node. */
 export const queries: readonly Command[] = [
@@ -74,13 +94,24 @@ export const queries: readonly Command[] = [
         // Release 0.2.0 does not tell it.
         VERSION: ({ version }) => version ?? '-',
         DISTANCE: ({ status, distance = '-' }) => (status === 'self' ? '-' : distance),
-        PATIENCE: ({ status, silenceMaxMs }) => (status === 'self' || silenceMaxMs === undefined ? '-' : durationText(silenceMaxMs)),
+        PATIENCE: ({ status, silenceMaxMs }) =>
+          status === 'self' || silenceMaxMs === undefined ? '-' : durationText(silenceMaxMs),
         ...(members.some(({ standby }) => standby) && {
           STANDBY: ({ standby }: (typeof members)[number]) => (standby === true ? 'yes' : 'no'),
         }),
       })
-      const alarms = Array.from(new Set(members.flatMap(({ alarms }) => alarms)), (alarm) => paint(output, `alarm: ${alarm}`, 'red'))
-      const open = keyed ? [] : [paint(output, `cluster "${cluster}" is open: everyone on the network can join and write`, 'yellow')]
+      const alarms = Array.from(new Set(members.flatMap(({ alarms }) => alarms)), (alarm) =>
+        paint(output, `alarm: ${alarm}`, 'red'),
+      )
+      const open = keyed
+        ? []
+        : [
+            paint(
+              output,
+              `cluster "${cluster}" is open: everyone on the network can join and write`,
+              'yellow',
+            ),
+          ]
       return [listing, ...alarms, ...open].join('\n')
     },
   }),
@@ -105,7 +136,8 @@ export const queries: readonly Command[] = [
     examples: ['forget pbx3'],
     async run({ client, args: [server = ''], terminal }) {
       // A node need not subscribe to mailboxes.
-      const mailboxes = async (): Promise<string[]> => (await client.mailboxes().catch(() => [])).map(({ name }) => name)
+      const mailboxes = async (): Promise<string[]> =>
+        (await client.mailboxes().catch(() => [])).map(({ name }) => name)
       const before = await mailboxes()
       if (!(await client.forget(server))) {
         terminal.stderr.write(`there is no server ${server}: "lampfield members" lists them\n`)
@@ -114,24 +146,38 @@ export const queries: readonly Command[] = [
 
       const after = new Set(await mailboxes())
       const deleted = before.filter((name) => !after.has(name))
-      if (deleted.length > 0) terminal.stdout.write(`deleted its mailboxes on all servers: ${deleted.join(', ')}\n`)
+      if (deleted.length > 0)
+        terminal.stdout.write(`deleted its mailboxes on all servers: ${deleted.join(', ')}\n`)
       return true
     },
   },
   query({
     usage: 'devices [pattern]',
     help: 'Lists the cluster state of devices.',
-    options: { '--server <name>': 'what this server reports. If it is dead: what it reported last' },
+    options: {
+      '--server <name>': 'what this server reports. If it is dead: what it reported last',
+    },
     examples: ["devices 'PJSIP/*'", 'devices --server lyon'],
-    ask: (client, [pattern], { server }) => (server === undefined ? client.deviceStates(pattern) : reportedBy(server, pattern, client)),
+    ask: (client, [pattern], { server }) =>
+      server === undefined ? client.deviceStates(pattern) : reportedBy(server, pattern, client),
     show(devices: readonly ReportedDevice[], output) {
       const [first] = devices
       if (first === undefined) return 'no such device is reported'
       const since: Readonly<Record<string, (device: ReportedDevice) => string>> =
         first.time === undefined ? {} : { SINCE: ({ time = 0 }: ReportedDevice) => timeText(time) }
       const end = { dead: 'is dead', left: 'has left' }[first.status ?? '']
-      const note = end === undefined ? [] : [paint(output, `this server ${end}, and these were its last states`, 'red')]
-      return [...note, table(output, devices, { DEVICE: ({ name }) => name, STATE: ({ state }) => state, ...since })].join('\n')
+      const note =
+        end === undefined
+          ? []
+          : [paint(output, `this server ${end}, and these were its last states`, 'red')]
+      return [
+        ...note,
+        table(output, devices, {
+          DEVICE: ({ name }) => name,
+          STATE: ({ state }) => state,
+          ...since,
+        }),
+      ].join('\n')
     },
   }),
   query({
@@ -162,7 +208,8 @@ export const queries: readonly Command[] = [
     help: 'Sets the state that this server reports for a device. A Custom: state is kept on disk.',
     options: forOption,
     examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
-    run: ({ client, args: [device = '', state = ''], options }) => client.setDeviceState(device, parseDeviceState(state), ttlOf(options)),
+    run: ({ client, args: [device = '', state = ''], options }) =>
+      client.setDeviceState(device, parseDeviceState(state), ttlOf(options)),
   },
   {
     usage: 'unset <device>',
@@ -170,8 +217,11 @@ export const queries: readonly Command[] = [
     examples: ['unset Custom:mystate'],
     async run({ client, args: [device = ''], terminal }) {
       // Only a lasting value has an author. A node need not subscribe to devices.
-      const { setBy } = await client.explain('device_state', device).catch(() => ({ setBy: undefined }))
-      if (!(await client.unsetDeviceState(device))) terminal.stderr.write(`this server does not report ${device}\n`)
+      const { setBy } = await client
+        .explain('device_state', device)
+        .catch(() => ({ setBy: undefined }))
+      if (!(await client.unsetDeviceState(device)))
+        terminal.stderr.write(`this server does not report ${device}\n`)
       else if (setBy !== undefined) terminal.stdout.write(`deleted ${device} on all servers\n`)
     },
   },
@@ -182,14 +232,21 @@ export const queries: readonly Command[] = [
     show: (mailboxes, output) =>
       mailboxes.length === 0
         ? 'no server reports a mailbox'
-        : table(output, mailboxes, { MAILBOX: ({ name }) => name, NEW: (box) => box.new_messages, OLD: (box) => box.old_messages }),
+        : table(output, mailboxes, {
+            MAILBOX: ({ name }) => name,
+            NEW: (box) => box.new_messages,
+            OLD: (box) => box.old_messages,
+          }),
   }),
   query({
     usage: 'mwi get <mailbox>',
     help: 'Prints the message counts of a mailbox. Exits with 1 if no live server reports it.',
     examples: ['mwi get 100@default'],
     ask: async (client, [mailbox = '']) => (await client.mailbox(parseMailbox(mailbox))) ?? null,
-    show: (found) => (found === null ? 'no live server reports this mailbox' : `${found.new_messages} new, ${found.old_messages} old`),
+    show: (found) =>
+      found === null
+        ? 'no live server reports this mailbox'
+        : `${found.new_messages} new, ${found.old_messages} old`,
     isWell: (found) => found !== null,
   }),
   {
@@ -220,7 +277,11 @@ export const queries: readonly Command[] = [
     show: (values, output) =>
       values.length === 0
         ? 'there is no such value'
-        : table(output, values, { KEY: ({ key }) => key, VALUE: ({ value }) => value, ...expiryColumn(values) }),
+        : table(output, values, {
+            KEY: ({ key }) => key,
+            VALUE: ({ value }) => value,
+            ...expiryColumn(values),
+          }),
   }),
   {
     usage: 'db get <family> <key>',
@@ -238,14 +299,16 @@ export const queries: readonly Command[] = [
     help: 'Sets a shared value on all servers. It stays until it is changed, even if this server stops or crashes.',
     options: forOption,
     examples: ['db put desk 104 5001'],
-    run: ({ client, args: [family, key, value = ''], options }) => client.putValue(`${family}/${key}`, value, ttlOf(options)),
+    run: ({ client, args: [family, key, value = ''], options }) =>
+      client.putValue(`${family}/${key}`, value, ttlOf(options)),
   },
   {
     usage: 'db del <family> <key>',
     help: 'Deletes a shared value on all servers.',
     examples: ['db del desk 104'],
     async run({ client, args, terminal }) {
-      if (!(await client.deleteValue(args.join('/')))) terminal.stderr.write(`there is no key ${args.join('/')}\n`)
+      if (!(await client.deleteValue(args.join('/'))))
+        terminal.stderr.write(`there is no key ${args.join('/')}\n`)
     },
   },
   {
@@ -258,13 +321,15 @@ export const queries: readonly Command[] = [
     usage: 'db export [family]',
     help: 'Prints the shared values as CSV, for a backup or a spreadsheet.',
     examples: ['db export > values.csv'],
-    run: async ({ client, args: [family], terminal }) => void terminal.stdout.write(csvOf(await client.values(family))),
+    run: async ({ client, args: [family], terminal }) =>
+      void terminal.stdout.write(csvOf(await client.values(family))),
   },
   {
     usage: 'db import <file> [family]',
     help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Other keys stay as they are.',
     examples: ['db import values.csv', 'db import values.csv desk'],
-    run: ({ client, args: [file = '', family], terminal }) => importFile(client, file, family, terminal),
+    run: ({ client, args: [file = '', family], terminal }) =>
+      importFile(client, file, family, terminal),
   },
   query({
     usage: 'hints',
@@ -287,14 +352,22 @@ export const queries: readonly Command[] = [
       '--channel <event>': 'device_state, mwi or shared_db (default: the one that has this key)',
       '--since <duration>': 'also show what happened since then, such as 30m or 1h',
     },
-    examples: ['explain Custom:mystate', 'explain PJSIP/alice --since 1h', 'explain 100@default', 'explain desk/104'],
+    examples: [
+      'explain Custom:mystate',
+      'explain PJSIP/alice --since 1h',
+      'explain 100@default',
+      'explain desk/104',
+    ],
     async ask(client, [name = ''], { channel: chosen, since }) {
       const channel = chosen ?? (await channelOf(name, client))
       const key = channel === 'mwi' ? parseMailbox(name) : name
       const explanation = await client.explain(channel, key)
       return since === undefined
         ? explanation
-        : { ...explanation, history: await client.history(channel, key, new Date(Date.now() - durationMs(since))) }
+        : {
+            ...explanation,
+            history: await client.history(channel, key, new Date(Date.now() - durationMs(since))),
+          }
     },
     show(explanation, output) {
       const { key, value, rule, entries, expiresAt } = explanation
@@ -316,13 +389,29 @@ export const queries: readonly Command[] = [
   {
     usage: 'watch [pattern]',
     help: 'Shows changes of the cluster state as they happen. When the node stops, it waits until the node is back.',
-    options: { '--channel <event>': 'device_state, mwi or shared_db (default: all)', '--json': 'print one JSON object on each line' },
+    options: {
+      '--channel <event>': 'device_state, mwi or shared_db (default: all)',
+      '--json': 'print one JSON object on each line',
+    },
     examples: ["watch 'PJSIP/*'"],
-    async run({ client, args: [pattern], options: { channel, json }, terminal: { stdout, stderr } }) {
+    async run({
+      client,
+      args: [pattern],
+      options: { channel, json },
+      terminal: { stdout, stderr },
+    }) {
       const onConnection = (isConnected: boolean): void =>
-        void stderr.write(isConnected ? 'connected again\n' : 'the node does not answer: waiting until it is back\n')
-      for await (const event of client.follow({ pattern, channel, types: ['change'] }, onConnection)) {
-        if (event.type === 'change') stdout.write(`${json === undefined ? eventText(event, stdout) : JSON.stringify(event)}\n`)
+        void stderr.write(
+          isConnected
+            ? 'connected again\n'
+            : 'the node does not answer: waiting until it is back\n',
+        )
+      for await (const event of client.follow(
+        { pattern, channel, types: ['change'] },
+        onConnection,
+      )) {
+        if (event.type === 'change')
+          stdout.write(`${json === undefined ? eventText(event, stdout) : JSON.stringify(event)}\n`)
         if (event.type === 'reset') stderr.write('changes may be missing here\n')
       }
     },
@@ -335,11 +424,20 @@ export const queries: readonly Command[] = [
     async ask(client, _, options, env) {
       const { others = '0' } = options
       const [report, bridge] = await Promise.all([client.check(), bridgeStatus(client)])
-      const [wanted, agreeing] = [wholeNumber(others, 0, 1000), report.members.filter(({ verdict }) => verdict === 'agrees').length]
-      const missing = agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
+      const [wanted, agreeing] = [
+        wholeNumber(others, 0, 1000),
+        report.members.filter(({ verdict }) => verdict === 'agrees').length,
+      ]
+      const missing =
+        agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
       const alarms = [...report.alarms, ...(bridge?.problems ?? []), ...missing]
       const notes = [...report.notes, ...(await setupAdvice(bridge, options, env))]
-      return { ...report, notes, agreed: report.agreed && missing.length === 0 && (bridge?.problems ?? []).length === 0, alarms }
+      return {
+        ...report,
+        notes,
+        agreed: report.agreed && missing.length === 0 && (bridge?.problems ?? []).length === 0,
+        alarms,
+      }
     },
     show: ({ agreed, members, alarms, notes }, output) =>
       [
@@ -379,7 +477,11 @@ export const queries: readonly Command[] = [
     help: 'Lists the settings of the running node, and where each one comes from.',
     ask: (client) => client.settings(),
     show: (settings, output) =>
-      table(output, settings, { SETTING: ({ name }) => name, VALUE: ({ value }) => String(value), FROM: ({ source }) => source }),
+      table(output, settings, {
+        SETTING: ({ name }) => name,
+        VALUE: ({ value }) => String(value),
+        FROM: ({ source }) => source,
+      }),
   }),
   query({
     usage: 'asterisk status',
@@ -388,7 +490,8 @@ export const queries: readonly Command[] = [
     show: ({ problems, ...status }, output) =>
       [
         ...Object.entries(status).map(
-          ([name, value]) => `${name.replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)}: ${value ?? 'unknown'}`,
+          ([name, value]) =>
+            `${name.replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)}: ${value ?? 'unknown'}`,
         ),
         ...problems.map((problem) => paint(output, `problem: ${problem}`, 'red')),
       ].join('\n'),
@@ -404,18 +507,28 @@ interface ReportedDevice {
   readonly status?: string
 }
 
-async function reportedBy(server: string, pattern: string | undefined, client: ControlClient): Promise<ReportedDevice[]> {
-  return (await client.entries(server, pattern)).map(({ key, value, time, status }) => ({ name: key, state: String(value), time, status }))
+async function reportedBy(
+  server: string,
+  pattern: string | undefined,
+  client: ControlClient,
+): Promise<ReportedDevice[]> {
+  return (await client.entries(server, pattern)).map(({ key, value, time, status }) => ({
+    name: key,
+    state: String(value),
+    time,
+    status,
+  }))
 }
 
 /**
- * Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such as `100@default` has neither, and a shared text
- * such as `desk/104` looks like a device.
+ * Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such
+ * as `100@default` has neither, and a shared text such as `desk/104` looks like a device.
  */
 async function channelOf(name: string, client: ControlClient): Promise<string> {
   const isMailbox = /^[^:/]+@[^:/]+$/.test(name)
   // Nodes before 0.4 have no texts.
-  if (!isMailbox && (await client.value(name).catch(() => undefined)) === undefined) return 'device_state'
+  if (!isMailbox && (await client.value(name).catch(() => undefined)) === undefined)
+    return 'device_state'
   const { entries } = await client.explain('device_state', name)
   return entries.length > 0 ? 'device_state' : isMailbox ? 'mwi' : 'shared_db'
 }
@@ -437,7 +550,11 @@ function conclusionOf(agreed: boolean, verdicts: readonly string[]): string {
 
 /** What the servers reported for a key, and how the cluster state followed. */
 function historyText({ since, events }: History, output: Output): string[] {
-  return [`complete since ${timeText(since)}`, ...events.map((event) => eventText(event, output)), '']
+  return [
+    `complete since ${timeText(since)}`,
+    ...events.map((event) => eventText(event, output)),
+    '',
+  ]
 }
 
 function eventText(event: ChangeEvent | EntryEvent, output: Output): string {

@@ -26,15 +26,18 @@ const comments = /;--(?!-)[^]*?(?:--;|$)|\\;|;.*/g
 const directive = /^#\s*(include|tryinclude|exec)\b/
 
 /**
- * Reads a file in the format of Asterisk's configuration files, and adds lines that it does not understand to `faults`. Unlike Asterisk it takes
- * quotation marks and comments after `#` as people mean them. No maintained package reads this format (`=>`, repeated keys, block comments) and
+ * Reads a file in the format of Asterisk's configuration files, and adds lines that it does not
+ * understand to `faults`. Unlike Asterisk it takes quotation marks and comments after `#` as people
+ * mean them. No maintained package reads this format (`=>`, repeated keys, block comments) and
  * reports line numbers.
  */
 export function readConf(file: string, text: string, faults: Finding[]): ConfEntry[] {
   const entries: ConfEntry[] = []
   let section: string | undefined
   // The line feeds of a block comment stay, so that later lines keep their numbers.
-  const plain = text.replaceAll(comments, (comment) => (comment === '\\;' ? ';' : comment.replaceAll(/[^\n]/g, '')))
+  const plain = text.replaceAll(comments, (comment) =>
+    comment === '\\;' ? ';' : comment.replaceAll(/[^\n]/g, ''),
+  )
   for (const [index, untrimmed] of plain.split('\n').entries()) {
     const line = untrimmed.trim()
     const source = `${file}:${index + 1}`
@@ -42,8 +45,15 @@ export function readConf(file: string, text: string, faults: Finding[]): ConfEnt
     const [, key, written = ''] = /^([^=[#][^=]*?)\s*=>?\s*(.*)$/.exec(line) ?? []
     if (name !== undefined) section = name.trim().toLowerCase()
     else if (key !== undefined && section !== undefined)
-      entries.push({ section, key: key.toLowerCase().replaceAll('-', '_'), value: valueOf(written), written, source })
-    else if (line !== '' && (!line.startsWith('#') || directive.test(line))) faults.push({ source, sentence: faultOf(line) })
+      entries.push({
+        section,
+        key: key.toLowerCase().replaceAll('-', '_'),
+        value: valueOf(written),
+        written,
+        source,
+      })
+    else if (line !== '' && (!line.startsWith('#') || directive.test(line)))
+      faults.push({ source, sentence: faultOf(line) })
   }
   return entries
 }
@@ -56,8 +66,10 @@ function valueOf(written: string): string {
 
 function faultOf(line: string): string {
   const shown = `"${line.slice(0, 60)}"`
-  if (directive.test(line)) return 'Lampfield does not read #include and #exec: write everything into this file'
-  if (line.startsWith('[')) return `${shown} is not a section: write [name] alone on its line, without a template`
+  if (directive.test(line))
+    return 'Lampfield does not read #include and #exec: write everything into this file'
+  if (line.startsWith('['))
+    return `${shown} is not a section: write [name] alone on its line, without a template`
   if (line.includes('=')) return `${shown} belongs to no section: write [general] above it`
   return `${shown} is not a setting: write "name = value", or ";" in front of a comment`
 }

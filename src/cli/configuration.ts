@@ -29,7 +29,10 @@ export interface Configuration {
 /** What was typed on the command line: settings of `[general]`, and `config`, the file. */
 export type Flags = Readonly<Record<string, string | boolean | readonly string[] | undefined>>
 
-/** A setting with its names: `keyFile` is `key_file` in the file, `--key-file` and `LAMPFIELD_KEY_FILE`. */
+/**
+ * A setting with its names: `keyFile` is `key_file` in the file, `--key-file` and
+ * `LAMPFIELD_KEY_FILE`.
+ */
 interface Row extends Setting<unknown> {
   readonly section: string
   readonly name: string
@@ -44,11 +47,22 @@ export const rows: readonly Row[] = Object.entries(table).flatMap(([section, set
     const key = name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`)
     const id = section === 'general' ? key : `${section}.${key}`
     const flag = `--${key.replaceAll('_', '-')}`
-    return { ...setting, section, name, key, id, flag, variable: `LAMPFIELD_${id.replace('.', '_').toUpperCase()}` }
+    return {
+      ...setting,
+      section,
+      name,
+      key,
+      id,
+      flag,
+      variable: `LAMPFIELD_${id.replace('.', '_').toUpperCase()}`,
+    }
   }),
 )
 
-/** Takes each setting from its flag, else from its environment variable, else from the file, else its default. */
+/**
+ * Takes each setting from its flag, else from its environment variable, else from the file, else
+ * its default.
+ */
 export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configuration {
   const faults: Finding[] = []
   const warnings: Finding[] = []
@@ -60,15 +74,24 @@ export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configu
     const value = row.read(given, faults)
     values[section] = { ...values[section], [name]: value }
     const text = typeof value === 'string' ? value : given.map((item) => item.text).join(', ')
-    return { name: id, value: name === 'password' && value !== undefined ? 'hidden' : text, source: given[0]?.source ?? '' }
+    return {
+      name: id,
+      value: name === 'password' && value !== undefined ? 'hidden' : text,
+      source: given[0]?.source ?? '',
+    }
   })
   // Each row reads a value of the right type.
   const settings = values as unknown as Settings
   if (faults.length === 0) checkTogether(settings, views, faults)
   const unknown = Object.keys(env).filter(
-    (name) => name.startsWith('LAMPFIELD_') && name !== 'LAMPFIELD_CONFIG' && !rows.some(({ variable }) => variable === name),
+    (name) =>
+      name.startsWith('LAMPFIELD_') &&
+      name !== 'LAMPFIELD_CONFIG' &&
+      !rows.some(({ variable }) => variable === name),
   )
-  warnings.push(...unknown.map((source) => ({ source, sentence: 'this is not a setting, and has no effect' })))
+  warnings.push(
+    ...unknown.map((source) => ({ source, sentence: 'this is not a setting, and has no effect' })),
+  )
   return { settings, views, faults, warnings }
 }
 
@@ -76,8 +99,14 @@ export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configu
 const findingsMax = 20
 
 /** A line for each of the first findings, and one that counts the others. */
-export function findingLines(findings: readonly Finding[], noun: 'fault' | 'warning', paint = (text: string): string => text): string[] {
-  const lines = findings.slice(0, findingsMax).map(({ source, sentence }) => `${source}: ${paint(sentence)}`)
+export function findingLines(
+  findings: readonly Finding[],
+  noun: 'fault' | 'warning',
+  paint = (text: string): string => text,
+): string[] {
+  const lines = findings
+    .slice(0, findingsMax)
+    .map(({ source, sentence }) => `${source}: ${paint(sentence)}`)
   const more = findings.length - lines.length
   return more === 0 ? lines : [...lines, `and ${more} more ${noun}${more === 1 ? '' : 's'}`]
 }
@@ -97,14 +126,19 @@ function givenFor(
   // Files with variables, as containers read them, keep quotation marks.
   if (env[variable]) return [{ text: unquoted(env[variable]), source: variable }]
   const written = entries.filter((entry) => entry.section === section && entry.key === key)
-  return written.length > 0 ? written.map(({ value, source }) => ({ text: value, source })) : [{ text: usual, source: 'default' }]
+  return written.length > 0
+    ? written.map(({ value, source }) => ({ text: value, source }))
+    : [{ text: usual, source: 'default' }]
 }
 
 /** The configuration file that these flags and this environment choose. */
 export const configurationFile = ({ config }: Flags, env: NodeJS.ProcessEnv): string =>
   typeof config === 'string' ? config : env['LAMPFIELD_CONFIG'] || systemConfFile
 
-/** The lines of the configuration file. Lines of an old `ais.conf` or `res_corosync.conf` become settings of `[general]`. */
+/**
+ * The lines of the configuration file. Lines of an old `ais.conf` or `res_corosync.conf` become
+ * settings of `[general]`.
+ */
 function readEntries(file: string, faults: Finding[], warnings: Finding[]): ConfEntry[] {
   if (file === systemConfFile && !existsSync(file)) return []
   const { text, legacyLines } = readFile(file, faults)
@@ -112,7 +146,10 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
   for (const entry of readConf(file, text, faults)) {
     const { section, key, value, written, source } = entry
     if (legacyLines.has(Number(source.slice(file.length + 1))))
-      warnings.push({ source, sentence: `this line is not UTF-8. It was read as "${value}": save the file in UTF-8` })
+      warnings.push({
+        source,
+        sentence: `this line is not UTF-8. It was read as "${value}": save the file in UTF-8`,
+      })
     if (section === 'general' && key === 'cluster' && value !== written)
       warnings.push({
         source,
@@ -123,27 +160,40 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
       continue
     }
     const known = rows.filter((row) => row.section === section).map((row) => row.key)
-    if (key === 'publish_event' || key === 'subscribe_event') entries.push({ ...entry, section: 'general' })
+    if (key === 'publish_event' || key === 'subscribe_event')
+      entries.push({ ...entry, section: 'general' })
     else if (section === 'hints' && key === 'exten') readDialplan(entry, entries, faults)
     else if (known.includes(key)) entries.push(entry)
     else if (section === 'general' && key === 'peers' && !isListOfPeerIds(value))
-      warnings.push({ source, sentence: `peers is not a setting, so this line has no effect: write peer = ${value}` })
-    else if (removed[`${section}.${key}`] !== undefined) warnings.push({ source, sentence: removed[`${section}.${key}`]! })
+      warnings.push({
+        source,
+        sentence: `peers is not a setting, so this line has no effect: write peer = ${value}`,
+      })
+    else if (removed[`${section}.${key}`] !== undefined)
+      warnings.push({ source, sentence: removed[`${section}.${key}`]! })
     else if (key !== 'type' || value.toLowerCase() !== 'event_channel') {
-      const [wrong, right] = known.length > 0 ? [key, known] : [`[${section}]`, Object.keys(table).map((name) => `[${name}]`)]
+      const [wrong, right] =
+        known.length > 0
+          ? [key, known]
+          : [`[${section}]`, Object.keys(table).map((name) => `[${name}]`)]
       faults.push({ source, sentence: `${wrong} is unknown: use one of ${right.join(', ')}` })
     }
   }
   // A file with only one of the two directions wants only this one.
-  const [publish, subscribe] = ['publish_event', 'subscribe_event'].map((key) => entries.find((entry) => entry.key === key))
-  if (publish !== undefined && subscribe === undefined) entries.push({ ...publish, key: 'subscribe_event', value: 'none' })
-  if (subscribe !== undefined && publish === undefined) entries.push({ ...subscribe, key: 'publish_event', value: 'none' })
+  const [publish, subscribe] = ['publish_event', 'subscribe_event'].map((key) =>
+    entries.find((entry) => entry.key === key),
+  )
+  if (publish !== undefined && subscribe === undefined)
+    entries.push({ ...publish, key: 'subscribe_event', value: 'none' })
+  if (subscribe !== undefined && publish === undefined)
+    entries.push({ ...subscribe, key: 'publish_event', value: 'none' })
   // Asterisk's modules shared two more events, which nodes do not need.
   return entries.filter(({ value }) => !/^(ping|cluster_discovery)$/i.test(value))
 }
 
 /** What `peers` took in version 0.1. */
-const isListOfPeerIds = (value: string): boolean => value.split(/[\s,]+/).every((word) => /^(none|\w{46,})?$/i.test(unquoted(word)))
+const isListOfPeerIds = (value: string): boolean =>
+  value.split(/[\s,]+/).every((word) => /^(none|\w{46,})?$/i.test(unquoted(word)))
 
 /** A line that was copied from a dialplan, such as `exten => 1234,hint,PJSIP/alice`. */
 function readDialplan(entry: ConfEntry, entries: ConfEntry[], faults: Finding[]): void {
@@ -153,7 +203,8 @@ function readDialplan(entry: ConfEntry, entries: ConfEntry[], faults: Finding[])
   else
     faults.push({
       source: entry.source,
-      sentence: 'only hints of single extensions can stand here, such as exten => 1234,hint,PJSIP/alice',
+      sentence:
+        'only hints of single extensions can stand here, such as exten => 1234,hint,PJSIP/alice',
     })
 }
 
@@ -167,9 +218,14 @@ function readFile(file: string, faults: Finding[]): TextFile {
 }
 
 /** What a single value cannot show. */
-function checkTogether({ general, hints, asterisk }: Settings, views: readonly SettingView[], faults: Finding[]): void {
+function checkTogether(
+  { general, hints, asterisk }: Settings,
+  views: readonly SettingView[],
+  faults: Finding[],
+): void {
   const check = (isWrong: boolean, id: string, sentence: string): void => {
-    if (isWrong) faults.push({ source: views.find(({ name }) => name === id)?.source ?? '', sentence })
+    if (isWrong)
+      faults.push({ source: views.find(({ name }) => name === id)?.source ?? '', sentence })
   }
   const isPublic = general.http !== undefined && !/^(127\.|::1$)/.test(general.http.host)
   check(
@@ -179,7 +235,11 @@ function checkTogether({ general, hints, asterisk }: Settings, views: readonly S
   )
   const extensions = new Set<string>()
   for (const [extension] of hints.hint) {
-    check(extensions.has(extension), 'hints.hint', `${extension} has two hints: write all its devices into one`)
+    check(
+      extensions.has(extension),
+      'hints.hint',
+      `${extension} has two hints: write all its devices into one`,
+    )
     extensions.add(extension)
   }
   const { username, password, passwordFile, sipListen, asterisk: there } = asterisk
@@ -188,8 +248,16 @@ function checkTogether({ general, hints, asterisk }: Settings, views: readonly S
     'asterisk.username',
     'username and password belong together: set both or none',
   )
-  check(/^(0\.0\.0\.0|::)$/.test(sipListen.host), 'asterisk.sip_listen', 'Asterisk must know one address of this node, such as 127.0.0.1')
-  check(isIPv6(sipListen.host) !== isIPv6(there.host), 'asterisk.sip_listen', 'sip_listen and asterisk must both be IPv4 or both be IPv6')
+  check(
+    /^(0\.0\.0\.0|::)$/.test(sipListen.host),
+    'asterisk.sip_listen',
+    'Asterisk must know one address of this node, such as 127.0.0.1',
+  )
+  check(
+    isIPv6(sipListen.host) !== isIPv6(there.host),
+    'asterisk.sip_listen',
+    'sip_listen and asterisk must both be IPv4 or both be IPv6',
+  )
   const isNamed = isIP(there.host) === 0 || isIP(sipListen.host) === 0
   check(
     isNamed && username === undefined && passwordFile === undefined,
@@ -202,14 +270,19 @@ function checkTogether({ general, hints, asterisk }: Settings, views: readonly S
     'Asterisk is on another host, and cannot reach loopback: set sip_listen to the name of this one, such as lampfield:5070',
   )
   const isSame = sipListen.host === there.host && sipListen.port === there.port
-  check(isSame, 'asterisk.sip_listen', 'sip_listen and asterisk must differ: the first one is this node, the second one is Asterisk')
+  check(
+    isSame,
+    'asterisk.sip_listen',
+    'sip_listen and asterisk must differ: the first one is this node, the second one is Asterisk',
+  )
 }
 
 /** The commented sample of a configuration file. */
 export function sampleConf(): string {
   const comment = (text: string): string => text.replaceAll(/(.{1,98})(?: |$)/g, '; $1\n')
   // New servers are closed. The default is that of configurations from before this setting.
-  const lineOf = (key: string, usual: string): string => (key === 'admit' ? 'admit = known' : `;${key} = ${usual}`)
+  const lineOf = (key: string, usual: string): string =>
+    key === 'admit' ? 'admit = known' : `;${key} = ${usual}`
   const head =
     `The configuration of a Lampfield node. It is read from ${systemConfFile}, or from the file that --config names. What is commented out ` +
     'is the default. A setting of [general] is also a flag and an environment variable: key_file, --key-file, LAMPFIELD_KEY_FILE.'

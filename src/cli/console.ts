@@ -26,7 +26,12 @@ const banner = (title: string, sections: readonly (readonly string[])[]): string
   `=== ${title} `.padEnd(rule.length, '='),
   rule,
   '===',
-  ...sections.flatMap((lines) => [thinRule, ...lines.map((line) => `=== ${line}`), thinRule, '===']),
+  ...sections.flatMap((lines) => [
+    thinRule,
+    ...lines.map((line) => `=== ${line}`),
+    thinRule,
+    '===',
+  ]),
   rule,
   '',
 ]
@@ -80,20 +85,37 @@ const commands: readonly ConsoleCommand[] = [
     usage: 'core show hint <exten>',
     help: 'Show dialplan hint',
     async run(client, [extension = '']) {
-      const found = (await client.hints()).filter((hint) => hint.extension.toLowerCase().startsWith(extension.toLowerCase()))
-      return [...found.map(hintLine), `${found.length} hint${found.length === 1 ? '' : 's'} matching extension ${extension}`]
+      const found = (await client.hints()).filter((hint) =>
+        hint.extension.toLowerCase().startsWith(extension.toLowerCase()),
+      )
+      return [
+        ...found.map(hintLine),
+        `${found.length} hint${found.length === 1 ? '' : 's'} matching extension ${extension}`,
+      ]
     },
   },
   { usage: 'clm show members', help: 'List the members of the cluster', run: showMembers },
   { usage: 'ais clm show members', help: 'List the members of the cluster', run: showMembers },
   { usage: 'corosync show members', help: 'List the members of the cluster', run: showMembers },
-  { usage: 'evt show event channels', help: 'List the event channels of this node', run: showChannels },
-  { usage: 'ais evt show event channels', help: 'List the event channels of this node', run: showChannels },
+  {
+    usage: 'evt show event channels',
+    help: 'List the event channels of this node',
+    run: showChannels,
+  },
+  {
+    usage: 'ais evt show event channels',
+    help: 'List the event channels of this node',
+    run: showChannels,
+  },
   {
     usage: 'core show settings',
     help: 'Show core settings',
     async run(client) {
-      const [node, settings, { level }] = await Promise.all([client.node(), client.settings(), client.logLevel()])
+      const [node, settings, { level }] = await Promise.all([
+        client.node(),
+        client.settings(),
+        client.logLevel(),
+      ])
       const line = (name: string, value: string): string => `${`  ${name}:`.padEnd(30)} ${value}`
       return [
         '',
@@ -114,7 +136,11 @@ const commands: readonly ConsoleCommand[] = [
       ]
     },
   },
-  { usage: 'core show version', help: 'Display the version', run: async (client) => [`Lampfield ${(await client.node()).version}`] },
+  {
+    usage: 'core show version',
+    help: 'Display the version',
+    run: async (client) => [`Lampfield ${(await client.node()).version}`],
+  },
   {
     usage: 'core set debug <level>',
     help: 'Log each change of a device (1), or not (0)',
@@ -148,7 +174,8 @@ const commands: readonly ConsoleCommand[] = [
     usage: 'devstate change <device> <state>',
     help: 'Change a custom device state',
     async run(client, [device = '', state = '']) {
-      if (!isCustom(device)) throw invalid("The devstate command can only be used to set 'Custom:' device state!")
+      if (!isCustom(device))
+        throw invalid("The devstate command can only be used to set 'Custom:' device state!")
       await client.setDeviceState(device, parseDeviceState(state))
       return [`Changing ${device.slice('Custom:'.length)} to ${state.toUpperCase()}`]
     },
@@ -156,7 +183,8 @@ const commands: readonly ConsoleCommand[] = [
   {
     usage: 'database show [family] [keytree]',
     help: 'Show the values that all servers share',
-    run: async (client, args) => asteriskListing(await client.values(args.length === 0 ? undefined : args.join('/'))),
+    run: async (client, args) =>
+      asteriskListing(await client.values(args.length === 0 ? undefined : args.join('/'))),
   },
   {
     usage: 'database get <family> <key>',
@@ -179,7 +207,8 @@ const commands: readonly ConsoleCommand[] = [
     usage: 'database del <family> <key>',
     help: 'Remove a shared value',
     async run(client, args) {
-      if (!(await client.deleteValue(args.join('/')))) throw invalid('Database entry does not exist.')
+      if (!(await client.deleteValue(args.join('/'))))
+        throw invalid('Database entry does not exist.')
       return ['Database entry removed.']
     },
   },
@@ -204,7 +233,9 @@ export class Console {
   constructor(
     readonly terminal: Terminal,
     readonly client: ControlClient,
-    /** The commands of `lampfield`, and a function that runs one and resolves with its exit code. */
+    /**
+     * The commands of `lampfield`, and a function that runs one and resolves with its exit code.
+     */
     readonly own: readonly Completable[],
     readonly runOwn: (words: readonly string[]) => Promise<number>,
   ) {}
@@ -212,12 +243,16 @@ export class Console {
   /** Runs one line, and resolves with an exit code. */
   async execute(line: string): Promise<number> {
     const { stdout } = this.terminal
-    const words = Array.from(line.matchAll(/"([^"]*)"|(\S+)/g), ([, quoted, word = '']) => quoted ?? word)
+    const words = Array.from(
+      line.matchAll(/"([^"]*)"|(\S+)/g),
+      ([, quoted, word = '']) => quoted ?? word,
+    )
     const typed = words.join(' ').toLowerCase()
     if (typed === '') return 0
     const name = ({ usage }: Completable): string => usage.replace(/ ?[<[].*/, '')
     const isMeant = (command: Completable): boolean => `${typed} `.startsWith(`${name(command)} `)
-    const command = commands.findLast(isMeant) ?? (/^(help|\?)$/.test(typed) ? commands.at(-1) : undefined)
+    const command =
+      commands.findLast(isMeant) ?? (/^(help|\?)$/.test(typed) ? commands.at(-1) : undefined)
     if (command === undefined) {
       if (this.own.some(isMeant)) return this.runOwn(words)
       stdout.write(`No such command '${line.trim()}' (type 'core show help' for a list)\n`)
@@ -225,8 +260,12 @@ export class Console {
     }
     const args = words.slice(name(command).split(' ').length)
     try {
-      const [required, optional] = [command.usage.split('<').length - 1, command.usage.split('[').length - 1]
-      if (args.length < required || args.length > required + optional) throw invalid(`Usage: ${command.usage}`)
+      const [required, optional] = [
+        command.usage.split('<').length - 1,
+        command.usage.split('[').length - 1,
+      ]
+      if (args.length < required || args.length > required + optional)
+        throw invalid(`Usage: ${command.usage}`)
       stdout.write(`${(await command.run(this.client, args)).join('\n')}\n`)
       return 0
     } catch (error) {
@@ -236,7 +275,9 @@ export class Console {
     }
   }
 
-  /** Reads lines until "exit" or the end of the input. Resolves with the exit code of the last one. */
+  /**
+   * Reads lines until "exit" or the end of the input. Resolves with the exit code of the last one.
+   */
   async interact(): Promise<number> {
     const { stdin, stdout } = this.terminal
     const { name, version, pid } = await this.client.node()
@@ -246,10 +287,18 @@ export class Console {
       const found = await complete([...commands, ...this.own], words, this.client).catch(() => [])
       return [found.length === 1 ? [`${found[0]} `] : found, words.at(-1) ?? '']
     }
-    const lines = createInterface({ input: stdin, ...(isTerminal ? { output: stdout } : {}), completer, prompt: `${name}*CLI> ` })
+    const lines = createInterface({
+      input: stdin,
+      ...(isTerminal ? { output: stdout } : {}),
+      completer,
+      prompt: `${name}*CLI> `,
+    })
     // Ctrl-C also ends a command that waits, such as "watch".
     lines.on('SIGINT', () => process.exit())
-    if (isTerminal) stdout.write(`Connected to Lampfield ${version} currently running on ${name} (pid = ${pid})\n`)
+    if (isTerminal)
+      stdout.write(
+        `Connected to Lampfield ${version} currently running on ${name} (pid = ${pid})\n`,
+      )
     let code = 0
     if (isTerminal) lines.prompt()
     for await (const line of lines) {

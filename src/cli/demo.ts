@@ -1,4 +1,7 @@
-/** `lampfield demo`: three nodes replicate a state, and recover from a crash and a network partition. */
+/**
+ * `lampfield demo`: three nodes replicate a state, and recover from a crash and a network
+ * partition.
+ */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,7 +14,9 @@ import { colourOf, durationText, paint, type Terminal } from './terminal.ts'
 
 const lamp = 'Custom:lamp'
 
-/** Nodes start within two seconds, and a silent one is dead after four. A slow machine needs more. */
+/**
+ * Nodes start within two seconds, and a silent one is dead after four. A slow machine needs more.
+ */
 const stepMaxMs = 60_000
 
 /** One server of the demo: a node in its own process. */
@@ -33,18 +38,34 @@ class Server {
       cluster: basename(this.directory),
       'key-file': join(this.directory, 'key'),
     }
-    const program = [...process.execArgv, process.argv[1] ?? '', 'start', '--config', '/dev/null', '--listen', '127.0.0.1:0']
+    const program = [
+      ...process.execArgv,
+      process.argv[1] ?? '',
+      'start',
+      '--config',
+      '/dev/null',
+      '--listen',
+      '127.0.0.1:0',
+    ]
     const args = Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, value])
     // Settings of the user's own node must not matter here.
-    const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('LAMPFIELD_')))
-    this.process = spawn(process.execPath, [...program, ...args], { env, stdio: ['ignore', 'ignore', 'inherit'] })
+    const env = Object.fromEntries(
+      Object.entries(process.env).filter(([name]) => !name.startsWith('LAMPFIELD_')),
+    )
+    this.process = spawn(process.execPath, [...program, ...args], {
+      env,
+      stdio: ['ignore', 'ignore', 'inherit'],
+    })
   }
 }
 
 /** A device that no server reports is INVALID, which reads as a failure. */
-const lampText = (state: DeviceState): string => (state === 'INVALID' ? '○ no state yet' : `● ${state}`)
+const lampText = (state: DeviceState): string =>
+  state === 'INVALID' ? '○ no state yet' : `● ${state}`
 
-/** Tells a story with three nodes, and checks each step. Resolves with false if a step was not seen. */
+/**
+ * Tells a story with three nodes, and checks each step. Resolves with false if a step was not seen.
+ */
 export async function runDemo({ stdout }: Terminal): Promise<boolean> {
   const directory = mkdtempSync(join(tmpdir(), 'lampfield-demo-'))
   writeFileSync(join(directory, 'key'), newClusterKey(), { mode: 0o600 })
@@ -54,8 +75,10 @@ export async function runDemo({ stdout }: Terminal): Promise<boolean> {
     rmSync(directory, { recursive: true, force: true })
   }
   process.once('exit', end)
-  // SIGHUP: the terminal was closed. It can come twice, and without a handler the second one would end the process at once.
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => process.exit(130))
+  // SIGHUP: the terminal was closed. It can come twice, and without a handler the second one would
+  // end the process at once.
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+    process.on(signal, () => process.exit(130))
   try {
     for (const [index, { text, act, lamps }] of storyOf(servers).entries()) {
       const startMs = performance.now()
@@ -65,8 +88,12 @@ export async function runDemo({ stdout }: Terminal): Promise<boolean> {
         `${index + 1}. ${text} (${isSeen ? durationText(performance.now() - startMs) : paint(stdout, 'this was not seen', 'red')})\n`,
       )
       if (!isSeen) return false
-      const picture = servers.map(({ name }, at) => `${name} ${lamps[at] === undefined ? 'x' : lampText(lamps[at])}`.padEnd(20))
-      stdout.write(`   ${picture.map((text, at) => paint(stdout, text, colourOf(lamps[at] ?? 'dead'))).join('')}\n\n`)
+      const picture = servers.map(({ name }, at) =>
+        `${name} ${lamps[at] === undefined ? 'x' : lampText(lamps[at])}`.padEnd(20),
+      )
+      stdout.write(
+        `   ${picture.map((text, at) => paint(stdout, text, colourOf(lamps[at] ?? 'dead'))).join('')}\n\n`,
+      )
     }
     return true
   } finally {
@@ -85,8 +112,16 @@ function storyOf(servers: readonly Server[]): readonly Step[] {
   const [one, , three] = servers as [Server, Server, Server]
   const all = (state: DeviceState): DeviceState[] => [state, state, state]
   return [
-    { text: 'Three nodes start and find each other.', act: () => servers.map((server) => server.start()), lamps: all('INVALID') },
-    { text: `pbx1 sets ${lamp} to INUSE, and all show it.`, act: () => one.client.setDeviceState(lamp, 'INUSE'), lamps: all('INUSE') },
+    {
+      text: 'Three nodes start and find each other.',
+      act: () => servers.map((server) => server.start()),
+      lamps: all('INVALID'),
+    },
+    {
+      text: `pbx1 sets ${lamp} to INUSE, and all show it.`,
+      act: () => one.client.setDeviceState(lamp, 'INUSE'),
+      lamps: all('INUSE'),
+    },
     {
       text: 'pbx3 sets it to RINGING. All combine the two as Asterisk does.',
       act: () => three.client.setDeviceState(lamp, 'RINGING'),
@@ -97,27 +132,55 @@ function storyOf(servers: readonly Server[]): readonly Step[] {
       act: () => one.process?.kill('SIGKILL'),
       lamps: [undefined, 'RINGING', 'RINGING'],
     },
-    { text: 'pbx1 starts again, with the state that it kept on disk.', act: () => one.start(), lamps: all('RINGINUSE') },
-    { text: 'pbx3 becomes unreachable.', act: () => three.process?.kill('SIGSTOP'), lamps: ['INUSE', 'INUSE', undefined] },
+    {
+      text: 'pbx1 starts again, with the state that it kept on disk.',
+      act: () => one.start(),
+      lamps: all('RINGINUSE'),
+    },
+    {
+      text: 'pbx3 becomes unreachable.',
+      act: () => three.process?.kill('SIGSTOP'),
+      lamps: ['INUSE', 'INUSE', undefined],
+    },
     {
       text: 'pbx1 sets BUSY, and pbx3 does not receive it.',
       act: () => one.client.setDeviceState(lamp, 'BUSY'),
       lamps: ['BUSY', 'BUSY', undefined],
     },
-    { text: 'pbx3 is connected again, and learns what it missed.', act: () => three.process?.kill('SIGCONT'), lamps: all('RINGINUSE') },
+    {
+      text: 'pbx3 is connected again, and learns what it missed.',
+      act: () => three.process?.kill('SIGCONT'),
+      lamps: all('RINGINUSE'),
+    },
   ]
 }
 
 /** Whether the servers show these lamps in time, and count each other as alive. */
-async function showWithin(limitMs: number, servers: readonly Server[], lamps: Step['lamps']): Promise<boolean> {
+async function showWithin(
+  limitMs: number,
+  servers: readonly Server[],
+  lamps: Step['lamps'],
+): Promise<boolean> {
   const present = servers.filter((_, at) => lamps[at] !== undefined)
   const isRight = async ({ client }: Server): Promise<boolean> => {
     const [members, { state }] = await Promise.all([client.members(), client.deviceState(lamp)])
-    return members.filter(({ status }) => status === 'self' || status === 'alive').length === present.length && lamps.includes(state)
+    return (
+      members.filter(({ status }) => status === 'self' || status === 'alive').length ===
+        present.length && lamps.includes(state)
+    )
   }
-  for (const endMs = performance.now() + limitMs; performance.now() < endMs; await pause(systemClock, 10)) {
+  for (
+    const endMs = performance.now() + limitMs;
+    performance.now() < endMs;
+    await pause(systemClock, 10)
+  ) {
     // A node that starts does not answer yet.
-    if ((await Promise.all(present.map((server) => isRight(server).catch(() => false)))).every(Boolean)) return true
+    if (
+      (await Promise.all(present.map((server) => isRight(server).catch(() => false)))).every(
+        Boolean,
+      )
+    )
+      return true
   }
   return false
 }

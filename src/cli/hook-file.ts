@@ -1,4 +1,7 @@
-/** Finds out why a hook cannot be started. If the interpreter of a script is missing, the system only reports that the script is. */
+/**
+ * Finds out why a hook cannot be started. If the interpreter of a script is missing, the system
+ * only reports that the script is.
+ */
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs'
 
 /** Linux reads no more of the line that names the interpreter. */
@@ -14,13 +17,17 @@ export function hookFault(file: string): string | undefined {
     // A program can be executable without being readable.
     return undefined
   }
-  if (/^(\xef\xbb\xbf|\xff\xfe)#/.test(line)) return 'it begins with a byte-order mark: save it as UTF-8 without one'
+  if (/^(\xef\xbb\xbf|\xff\xfe)#/.test(line))
+    return 'it begins with a byte-order mark: save it as UTF-8 without one'
   const [, interpreter] = /^#![ \t]*(\S+)/.exec(line) ?? []
   if (interpreter === undefined) return undefined
   // Perl accepts a carriage return after its options.
-  if (line.endsWith('\r') && !/perl\s+-/.test(line)) return 'it has Windows line ends (CRLF): save it with LF, or run dos2unix on it'
+  if (line.endsWith('\r') && !/perl\s+-/.test(line))
+    return 'it has Windows line ends (CRLF): save it with LF, or run dos2unix on it'
   const name = Buffer.from(interpreter, 'latin1').toString()
-  return existsSync(name) ? undefined : `its interpreter ${name} does not exist: install it, or correct the first line`
+  return existsSync(name)
+    ? undefined
+    : `its interpreter ${name} does not exist: install it, or correct the first line`
 }
 
 function firstLine(file: string): string {

@@ -47,11 +47,15 @@ export class Hooks {
 
   #add(change: ChangeEvent): void {
     const { channel, key } = change
-    const isWanted = this.#settings?.onChange !== undefined && this.#settings.channel.some((name) => name === channel) && this.#matches(key)
+    const isWanted =
+      this.#settings?.onChange !== undefined &&
+      this.#settings.channel.some((name) => name === channel) &&
+      this.#matches(key)
     if (!isWanted) return
     const id = `${channel} ${key}`
     const earlier = this.#waiting.get(id)
-    if (earlier === undefined && this.#waiting.size >= waitingMax) this.#counts.hook_changes_dropped += 1
+    if (earlier === undefined && this.#waiting.size >= waitingMax)
+      this.#counts.hook_changes_dropped += 1
     else this.#waiting.set(id, { ...change, before: (earlier ?? change).before })
     this.#next()
   }
@@ -76,10 +80,17 @@ export class Hooks {
     }
     try {
       // Some failures are thrown at once, such as that of a file that is being written.
-      await promisify(execFile)(program, args, { env, timeout: timeLimitS * 1000, killSignal: 'SIGKILL' })
+      await promisify(execFile)(program, args, {
+        env,
+        timeout: timeLimitS * 1000,
+        killSignal: 'SIGKILL',
+      })
     } catch (error) {
       const { killed, stderr = '', message } = error as ExecFileException
-      const seen = killed === true ? `it took longer than ${timeLimitS} s` : stderr.trim().slice(0, 500) || message
+      const seen =
+        killed === true
+          ? `it took longer than ${timeLimitS} s`
+          : stderr.trim().slice(0, 500) || message
       this.#counts.hook_failures += 1
       this.#log.error(`the hook ${program} failed for ${id}: ${hookFault(program) ?? seen}`)
     }

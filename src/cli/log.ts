@@ -3,7 +3,10 @@ import { destination, pino, stdTimeFunctions, type DestinationStream, type Logge
 import type { Settings } from './settings.ts'
 import { paint, timeText, type Terminal } from './terminal.ts'
 
-/** Output that waits for a slow reader. Beyond it lines are lost: a terminal that was stopped with Ctrl-S must not stop the node. */
+/**
+ * Output that waits for a slow reader. Beyond it lines are lost: a terminal that was stopped with
+ * Ctrl-S must not stop the node.
+ */
 const waitingMaxBytes = 4 * 1024 * 1024
 
 const colours = { error: 'red', warn: 'yellow', info: undefined, debug: 'gray' } as const
@@ -24,15 +27,26 @@ function openOutput(): DestinationStream {
 }
 
 /** Logs to the standard output: JSON for programs, or lines for people. */
-export function createLogger({ logLevel, logFormat }: Settings['general'], { env, stdout }: Terminal): Logger {
+export function createLogger(
+  { logLevel, logFormat }: Settings['general'],
+  { env, stdout }: Terminal,
+): Logger {
   const output = openOutput()
   const lines: DestinationStream = {
     write(json) {
-      const { time, level, msg } = JSON.parse(json) as { readonly time: string; readonly level: keyof typeof colours; readonly msg: string }
-      output.write(`${timeText(time)} ${paint(stdout, `${level.padEnd(5)} ${msg}`, colours[level])}\n`)
+      const { time, level, msg } = JSON.parse(json) as {
+        readonly time: string
+        readonly level: keyof typeof colours
+        readonly msg: string
+      }
+      output.write(
+        `${timeText(time)} ${paint(stdout, `${level.padEnd(5)} ${msg}`, colours[level])}\n`,
+      )
     },
   }
-  const isJson = logFormat === 'json' || (logFormat === 'auto' && env['JOURNAL_STREAM'] !== undefined && stdout.isTTY !== true)
+  const isJson =
+    logFormat === 'json' ||
+    (logFormat === 'auto' && env['JOURNAL_STREAM'] !== undefined && stdout.isTTY !== true)
   const options = {
     level: logLevel,
     base: null,

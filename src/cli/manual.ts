@@ -7,8 +7,20 @@ export function manualPage(commands: readonly Omit<Command, 'run'>[], version: s
   const described = commands.flatMap(({ usage, help, options = {}, examples = [] }) => [
     `.SS ${text(`lampfield ${usage}`)}`,
     text(help),
-    ...Object.entries(options).flatMap(([flag, meaning]) => ['.TP', `.B ${text(flag)}`, text(meaning)]),
-    ...(examples.length === 0 ? [] : ['.P', 'Examples:', '.EX', ...examples.map((example) => text(`  lampfield ${example}`)), '.EE']),
+    ...Object.entries(options).flatMap(([flag, meaning]) => [
+      '.TP',
+      `.B ${text(flag)}`,
+      text(meaning),
+    ]),
+    ...(examples.length === 0
+      ? []
+      : [
+          '.P',
+          'Examples:',
+          '.EX',
+          ...examples.map((example) => text(`  lampfield ${example}`)),
+          '.EE',
+        ]),
   ])
   return `.TH LAMPFIELD 1 "" "Lampfield ${version}"
 .SH NAME

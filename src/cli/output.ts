@@ -1,4 +1,7 @@
-/** The standard output of commands. A command whose output was not written whole must fail, or a backup would lack its end. */
+/**
+ * The standard output of commands. A command whose output was not written whole must fail, or a
+ * backup would lack its end.
+ */
 import { fstatSync, writeFileSync } from 'node:fs'
 import { Writable } from 'node:stream'
 import type { Output } from './terminal.ts'
@@ -10,7 +13,9 @@ export function openStandardOutput(): Output {
   output.on('error', ({ code, message }: NodeJS.ErrnoException) => {
     // The reader has seen enough, as in "lampfield devices | head".
     if (code === 'EPIPE') process.exit()
-    process.stderr.write(`lampfield: the output cannot be written: ${code === 'ENOSPC' ? 'the disk is full' : message}\n`)
+    process.stderr.write(
+      `lampfield: the output cannot be written: ${code === 'ENOSPC' ? 'the disk is full' : message}\n`,
+    )
     process.exit(1)
   })
   return output

@@ -1,4 +1,7 @@
-/** The files that the Debian package writes outside its archive. Root writes them, and /etc/lampfield can belong to the user of the service. */
+/**
+ * The files that the Debian package writes outside its archive. Root writes them, and
+ * /etc/lampfield can belong to the user of the service.
+ */
 import { LampfieldError } from '../model/error.ts'
 import { systemConfFile } from './configuration.ts'
 import { Draft } from './files/draft.ts'
@@ -12,7 +15,12 @@ export function writePackageFiles(isFirstInstallation: boolean): void {
   // People and "lampfield asterisk setup" change the configuration, so no upgrade touches it.
   if (isFirstInstallation && draft.read(systemConfFile) === undefined)
     draft.write(systemConfFile, draft.read(sampleFile), `copy ${sampleFile}`)
-  if (losesNotifications()) draft.write(dropInFile, '[Service]\nType=simple\nWatchdogSec=0\n', 'set Type=simple and WatchdogSec=0')
+  if (losesNotifications())
+    draft.write(
+      dropInFile,
+      '[Service]\nType=simple\nWatchdogSec=0\n',
+      'set Type=simple and WatchdogSec=0',
+    )
   else draft.write(dropInFile, undefined, 'delete it')
   const { obstacles } = draft
   if (obstacles.length > 0) throw new LampfieldError('file-invalid', obstacles.join('\n'))

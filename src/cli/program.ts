@@ -32,16 +32,21 @@ import { delayRestart, systemdUnit } from './systemd.ts'
 import { paint, type Terminal } from './terminal.ts'
 
 /** `package.json` is two directories above `src/cli` and `dist/cli`. */
-const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as { readonly version: string }
+const { version } = JSON.parse(
+  readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
+) as { readonly version: string }
 
 /** The flags that every command takes. */
 export const commonFlags = {
   '--data-dir <directory>': 'the data directory of the node (LAMPFIELD_DATA_DIR)',
-  '--node <address>': 'query a node on another machine, at the address of its page: https://pbx2:8090',
+  '--node <address>':
+    'query a node on another machine, at the address of its page: https://pbx2:8090',
   '--token-file <file>': 'the file with the HTTP token of that node',
 }
 
-const configFlag = { '--config <file>': `the configuration file (default: ${systemConfFile}, if it exists)` }
+const configFlag = {
+  '--config <file>': `the configuration file (default: ${systemConfFile}, if it exists)`,
+}
 
 /** The flags of the settings in `[general]`. `--data-dir` is known to all commands. */
 const settingFlags = Object.fromEntries(
@@ -90,7 +95,9 @@ export const commands: readonly Command[] = [
       const { settings, faults: wrong, warnings, views } = readConfiguration({ config: file }, env)
       const faults = [...wrong, ...tokenFaults(settings, views), ...hookFaults(settings, views)]
       const checked = configurationFile({ config: file }, env)
-      const correct = existsSync(checked) ? `${checked} is correct\n` : `there is no ${checked}: a node uses the defaults\n`
+      const correct = existsSync(checked)
+        ? `${checked} is correct\n`
+        : `there is no ${checked}: a node uses the defaults\n`
       const findings = [
         ...faults.map((fault) => ({ severity: 'fault', ...fault })),
         ...warnings.map((warning) => ({ severity: 'warning', ...warning })),
@@ -99,7 +106,11 @@ export const commands: readonly Command[] = [
         ...findingLines(faults, 'fault', (sentence) => paint(stdout, sentence, 'red')),
         ...findingLines(warnings, 'warning', (sentence) => paint(stdout, sentence, 'yellow')),
       ].map((line) => `${line}\n`)
-      stdout.write(json === undefined ? lines.join('') || correct : `${JSON.stringify(findings, undefined, 2)}\n`)
+      stdout.write(
+        json === undefined
+          ? lines.join('') || correct
+          : `${JSON.stringify(findings, undefined, 2)}\n`,
+      )
       return faults.length === 0
     },
   },
@@ -108,7 +119,8 @@ export const commands: readonly Command[] = [
     help: 'Prints the invitation with which other servers join this cluster. It contains the cluster key. If there is no key yet, it generates one and restarts the node.',
     options: {
       ...configFlag,
-      '--address <host>': 'where others reach this server, if that is a host name or the server is behind NAT',
+      '--address <host>':
+        'where others reach this server, if that is a host name or the server is behind NAT',
       '--yes': 'do not ask',
     },
     examples: ['invite', 'invite --address pbx1.example.com'],
@@ -148,7 +160,12 @@ export const commands: readonly Command[] = [
   {
     usage: 'asterisk setup',
     help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. If states do not flow, it restores all files. It can run again at any time.',
-    options: { ...configFlag, '--dry-run': 'only show the plan', '--yes': 'do not ask', '--undo': 'restore the previous state' },
+    options: {
+      ...configFlag,
+      '--dry-run': 'only show the plan',
+      '--yes': 'do not ask',
+      '--undo': 'restore the previous state',
+    },
     run: setUpAsterisk,
   },
   {
@@ -168,7 +185,9 @@ export const commands: readonly Command[] = [
     options: { ...configFlag, '--user <name>': 'the user of the service (default: lampfield)' },
     examples: ['systemd > /etc/systemd/system/lampfield.service'],
     run: async ({ options: { config, user = 'lampfield' }, terminal }) =>
-      void terminal.stdout.write(systemdUnit(user, config === undefined ? undefined : resolve(config))),
+      void terminal.stdout.write(
+        systemdUnit(user, config === undefined ? undefined : resolve(config)),
+      ),
   },
   {
     usage: 'console [line]',
@@ -180,7 +199,9 @@ export const commands: readonly Command[] = [
         '--node': options['node'],
         '--token-file': options['tokenFile'],
       }).flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]))
-      const console = new Console(terminal, client, queries, (words) => run([...words, ...where], terminal))
+      const console = new Console(terminal, client, queries, (words) =>
+        run([...words, ...where], terminal),
+      )
       return (await (line === undefined ? console.interact() : console.execute(line))) === 0
     },
   },
@@ -190,7 +211,8 @@ export const commands: readonly Command[] = [
     examples: ['completion bash > /etc/bash_completion.d/lampfield'],
     async run({ args: [shell = ''], terminal }) {
       const script = completionScripts[shell]
-      if (script === undefined) throw invalid(`"${shell}" is unknown: use ${Object.keys(completionScripts).join(', ')}`)
+      if (script === undefined)
+        throw invalid(`"${shell}" is unknown: use ${Object.keys(completionScripts).join(', ')}`)
       terminal.stdout.write(`${script}\n`)
     },
   },
@@ -202,13 +224,21 @@ export const commands: readonly Command[] = [
   },
 ]
 
-/** A node runs without its page when the token cannot be read, so this is not a fault of the configuration. */
+/**
+ * A node runs without its page when the token cannot be read, so this is not a fault of the
+ * configuration.
+ */
 function tokenFaults({ general }: Settings, views: readonly SettingView[]): Finding[] {
   try {
     if (general.httpTokenFile !== undefined) readTokenFile(general.httpTokenFile)
     return []
   } catch (error) {
-    return [{ source: views.find(({ name }) => name === 'http_token_file')!.source, sentence: (error as Error).message }]
+    return [
+      {
+        source: views.find(({ name }) => name === 'http_token_file')!.source,
+        sentence: (error as Error).message,
+      },
+    ]
   }
 }
 
@@ -216,10 +246,18 @@ function tokenFaults({ general }: Settings, views: readonly SettingView[]): Find
 function hookFaults({ hooks: { onChange } }: Settings, views: readonly SettingView[]): Finding[] {
   const fault = onChange === undefined ? undefined : hookFault(onChange)
   if (fault === undefined) return []
-  return [{ source: views.find(({ name }) => name === 'hooks.on_change')!.source, sentence: `${onChange} cannot run: ${fault}` }]
+  return [
+    {
+      source: views.find(({ name }) => name === 'hooks.on_change')!.source,
+      sentence: `${onChange} cannot run: ${fault}`,
+    },
+  ]
 }
 
-/** Verbs of other daemons, and what does their work here. By their spelling, the parser would suggest `start`. */
+/**
+ * Verbs of other daemons, and what does their work here. By their spelling, the parser would
+ * suggest `start`.
+ */
 const otherVerbs = {
   status:
     '"lampfield check" says whether all is well, "lampfield members" lists the servers, and "lampfield asterisk status" shows the bridge',
@@ -227,68 +265,104 @@ const otherVerbs = {
   restart: 'run "systemctl restart lampfield"',
 }
 
-/** Runs a command line. Resolves with the exit code: 0, 1 if there is a problem, or 2 for a usage error. */
+/**
+ * Runs a command line. Resolves with the exit code: 0, 1 if there is a problem, or 2 for a usage
+ * error.
+ */
 export async function run(args: readonly string[], terminal: Terminal): Promise<number> {
   let isWell = true
   const parser = createParser(terminal, async (command, parsed) => {
     const options = parsed.optsWithGlobals<Record<string, string | undefined>>()
-    const configuration = readConfiguration({ dataDir: options['dataDir'], config: options['config'] }, terminal.env)
+    const configuration = readConfiguration(
+      { dataDir: options['dataDir'], config: options['config'] },
+      terminal.env,
+    )
     const call: Call = {
       args: parsed.args,
       options,
       terminal,
       // Only commands that ask the node need its directory.
       get client() {
-        if (options['node'] !== undefined) return new ControlClient('', parseRemoteNode(options['node'], options['tokenFile']))
+        if (options['node'] !== undefined)
+          return new ControlClient('', parseRemoteNode(options['node'], options['tokenFile']))
         const { dataDir } = configuration.settings.general
         if (dataDir) return new ControlClient(dataDir)
         throw faultsError(configuration)
       },
     }
     const isLocal = !queries.includes(command) && !/^(console|complete) /.test(command.usage)
-    if (isLocal && options['node'] !== undefined) throw invalid(`"${command.usage}" works on this machine only: leave out --node`)
+    if (isLocal && options['node'] !== undefined)
+      throw invalid(`"${command.usage}" works on this machine only: leave out --node`)
     isWell = (await command.run(call)) !== false
   })
   try {
     // Administrators of Asterisk are used to "asterisk -rx COMMAND".
     const [first = '', ...others] = args
-    await parser.parseAsync(/^-(r[vx]*|x)$/.test(first) ? ['console', ...others] : args, { from: 'user' })
+    await parser.parseAsync(/^-(r[vx]*|x)$/.test(first) ? ['console', ...others] : args, {
+      from: 'user',
+    })
     return isWell ? 0 : 1
   } catch (error) {
     // The parser has printed the reason.
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
     if (!(error instanceof Error)) throw error
     terminal.stderr.write(error.message.replaceAll(/^/gm, 'lampfield: ') + '\n')
-    if (error instanceof LampfieldError && (error.code === 'invalid-argument' || error.code === 'file-invalid')) return 2
+    if (
+      error instanceof LampfieldError &&
+      (error.code === 'invalid-argument' || error.code === 'file-invalid')
+    )
+      return 2
     await delayRestart()
     return 1
   }
 }
 
-function createParser({ stdout, stderr }: Terminal, execute: (command: Command, parsed: Parser) => Promise<void>): Parser {
+function createParser(
+  { stdout, stderr }: Terminal,
+  execute: (command: Command, parsed: Parser) => Promise<void>,
+): Parser {
   const program = new Parser('lampfield')
     .description('Shares device states and message waiting between PBX servers, without a broker.')
-    .version(`${version}\nNode.js ${process.versions.node}`, '--version', 'print the versions of Lampfield and of its Node.js')
+    .version(
+      `${version}\nNode.js ${process.versions.node}`,
+      '--version',
+      'print the versions of Lampfield and of its Node.js',
+    )
     .configureHelp({ showGlobalOptions: true })
-    .configureOutput({ writeOut: (text) => stdout.write(text), writeErr: (text) => stderr.write(text.replace(/^error:/, 'lampfield:')) })
+    .configureOutput({
+      writeOut: (text) => stdout.write(text),
+      writeErr: (text) => stderr.write(text.replace(/^error:/, 'lampfield:')),
+    })
     .exitOverride()
   for (const [flag, text] of Object.entries(commonFlags)) program.option(flag, text)
   for (const command of [...commands, completeCommand, packageCommand]) {
     const { usage, help, options = {}, examples = [] } = command
     const [, group, own = usage] = /^(\w+) (\w.*)$/.exec(usage) ?? []
-    const parent = group === undefined ? program : (program.commands.find((one) => one.name() === group) ?? program.command(group))
+    const parent =
+      group === undefined
+        ? program
+        : (program.commands.find((one) => one.name() === group) ?? program.command(group))
     const parsed = parent
       .command(own, { hidden: !commands.includes(command) })
       .summary(help.replace(/\.( .*)?$/, ''))
       .description(help)
     for (const [flag, text] of Object.entries(options)) parsed.option(flag, text)
-    if (examples.length > 0) parsed.addHelpText('after', `\nExamples:\n${examples.map((example) => `  lampfield ${example}`).join('\n')}`)
+    if (examples.length > 0)
+      parsed.addHelpText(
+        'after',
+        `\nExamples:\n${examples.map((example) => `  lampfield ${example}`).join('\n')}`,
+      )
     parsed.action(() => execute(command, parsed))
     if (parent !== program) parent.description(parent.commands.map((one) => one.name()).join(', '))
   }
   for (const [verb, remedy] of Object.entries(otherVerbs)) {
     const refuse = (): never => program.error(`error: unknown command '${verb}': ${remedy}`)
-    program.command(verb, { hidden: true }).helpOption(false).allowUnknownOption().allowExcessArguments().action(refuse)
+    program
+      .command(verb, { hidden: true })
+      .helpOption(false)
+      .allowUnknownOption()
+      .allowExcessArguments()
+      .action(refuse)
   }
   return program
 }
@@ -308,7 +382,11 @@ const completeCommand: Command = {
   async run({ args: [line = ''], terminal, client }) {
     const words = line.split(/\s+/).slice(1)
     const directory = words[words.indexOf('--data-dir') + 1]
-    const found = await complete(commands, words, words.includes('--data-dir') && directory ? new ControlClient(directory) : client)
+    const found = await complete(
+      commands,
+      words,
+      words.includes('--data-dir') && directory ? new ControlClient(directory) : client,
+    )
     terminal.stdout.write(
       found
         .filter(isHarmless)

@@ -1,4 +1,7 @@
-/** The table of all settings. Flags, environment variables, the sample file and the reference follow from it. */
+/**
+ * The table of all settings. Flags, environment variables, the sample file and the reference follow
+ * from it.
+ */
 import { accessSync, constants, existsSync } from 'node:fs'
 import { homedir, hostname } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
@@ -35,10 +38,18 @@ export interface Given {
 /** Reads one value, or throws `invalid-argument`. Relative paths begin at the directory. */
 type Reader<Value> = (text: string, directory: string) => Value
 
-/** The only list of settings: flags, environment variables, the file, the sample and `lampfield settings` follow from it. */
+/**
+ * The only list of settings: flags, environment variables, the file, the sample and
+ * `lampfield settings` follow from it.
+ */
 export const table = {
   general: {
-    cluster: one('NAME', 'lampfield', shortName, 'Nodes with the same cluster name and cluster key share their states.'),
+    cluster: one(
+      'NAME',
+      'lampfield',
+      shortName,
+      'Nodes with the same cluster name and cluster key share their states.',
+    ),
     entityId: one(
       'ID',
       'auto',
@@ -155,10 +166,30 @@ export const table = {
       unless('none', program),
       'A program to run when the cluster state of a device changes. Its arguments are the channel, the device, the state before and the state after. No shell is involved.',
     ),
-    channel: words('EVENT', 'device_state', word('device_state', 'mwi'), 'The events that run the hook: device_state, mwi or both.'),
-    pattern: words('PATTERN', '*', pattern, 'The devices that run the hook. Example: pattern = Custom:night*, PJSIP/*'),
-    concurrency: one('NUMBER', '4', (text) => wholeNumber(text, 1, 64), 'How many hook processes can run at the same time.'),
-    timeLimitS: one('S', '10', (text) => wholeNumber(text, 1, 3600), 'Seconds after which a hook process is killed.'),
+    channel: words(
+      'EVENT',
+      'device_state',
+      word('device_state', 'mwi'),
+      'The events that run the hook: device_state, mwi or both.',
+    ),
+    pattern: words(
+      'PATTERN',
+      '*',
+      pattern,
+      'The devices that run the hook. Example: pattern = Custom:night*, PJSIP/*',
+    ),
+    concurrency: one(
+      'NUMBER',
+      '4',
+      (text) => wholeNumber(text, 1, 64),
+      'How many hook processes can run at the same time.',
+    ),
+    timeLimitS: one(
+      'S',
+      '10',
+      (text) => wholeNumber(text, 1, 3600),
+      'Seconds after which a hook process is killed.',
+    ),
   },
   asterisk: {
     mode: one(
@@ -180,12 +211,24 @@ export const table = {
       'Where Asterisk listens: the address of one of its UDP transports for pjsip. A name is looked up again every 2 seconds, and needs username and password.',
     ),
     name: one('NAME', 'lampfield', shortName, 'The name of the sections in pjsip.conf.'),
-    username: one('NAME', 'none', unless('none', shortName), 'The user name with which this node authenticates, if Asterisk requires it.'),
-    password: one('PASSWORD', 'none', unless('none', shortName), 'The password that belongs to username.'),
+    username: one(
+      'NAME',
+      'none',
+      unless('none', shortName),
+      'The user name with which this node authenticates, if Asterisk requires it.',
+    ),
+    password: one(
+      'PASSWORD',
+      'none',
+      unless('none', shortName),
+      'The password that belongs to username.',
+    ),
     passwordFile: one(
       'FILE',
       'none',
-      unless('none', (text, directory) => ({ password: readSecretFile(path(text, directory), 'the password file').text.trim() })),
+      unless('none', (text, directory) => ({
+        password: readSecretFile(path(text, directory), 'the password file').text.trim(),
+      })),
       'A file with the password, which other users must not be able to read. Without username, the user name is that of the sections. The setup generates one for call forwarding.',
     ),
     follow: words(
@@ -194,7 +237,12 @@ export const table = {
       word('dnd', 'forwarding'),
       'What is synchronized between all servers with this setting, for users that they all have: dnd (do not disturb), forwarding, or both. Run "lampfield asterisk setup" after a change. forwarding needs a cluster key.',
     ),
-    devicesIn: one('REGEX', '.*', regex, 'Only devices that match are received from Asterisk. Case does not matter.'),
+    devicesIn: one(
+      'REGEX',
+      '.*',
+      regex,
+      'Only devices that match are received from Asterisk. Case does not matter.',
+    ),
     devicesOut: one('REGEX', '.*', regex, 'Only devices that match are published to Asterisk.'),
     devicesLocal: one(
       'REGEX',
@@ -219,7 +267,10 @@ export const table = {
   },
 }
 
-/** Settings of earlier releases, such as `general.name`, with what replaces them. They have no effect. */
+/**
+ * Settings of earlier releases, such as `general.name`, with what replaces them. They have no
+ * effect.
+ */
 export const removed: Readonly<Record<string, string>> = {
   'general.coalesce_ms': 'coalesce_ms has had no effect since version 0.2: remove the line',
   'general.forget_after_s': 'forget_after_s has had no effect since version 0.2: remove the line',
@@ -227,29 +278,43 @@ export const removed: Readonly<Record<string, string>> = {
     'peers has had no effect since version 0.2, because the cluster key decides who can join: set key_file, and remove the line',
   'asterisk.transport':
     'transport has had no effect since version 0.2, because nodes speak UDP with Asterisk: give it a UDP transport for pjsip, and remove the line',
-  'asterisk.departed_mailboxes': 'departed_mailboxes has had no effect since version 0.2: remove the line',
+  'asterisk.departed_mailboxes':
+    'departed_mailboxes has had no effect since version 0.2: remove the line',
 }
 
 /** The values of all settings, by section of the file. */
-export type Settings = { readonly [Section in keyof Table]: { readonly [Name in keyof Table[Section]]: ValueOf<Table[Section][Name]> } }
+export type Settings = {
+  readonly [Section in keyof Table]: {
+    readonly [Name in keyof Table[Section]]: ValueOf<Table[Section][Name]>
+  }
+}
 type Table = typeof table
 type ValueOf<Row> = Row extends Setting<infer Value> ? Value : never
 
 /** The settings of the bridge to Asterisk, whether or not it is on. */
-export function bridgeSettings({ asterisk: { mode, username, password, passwordFile, ...others } }: Settings): AsteriskSettings {
+export function bridgeSettings({
+  asterisk: { mode, username, password, passwordFile, ...others },
+}: Settings): AsteriskSettings {
   const secret = passwordFile?.password ?? password
-  const credentials = secret === undefined ? undefined : { username: username ?? others.name, password: secret }
+  const credentials =
+    secret === undefined ? undefined : { username: username ?? others.name, password: secret }
   return { ...others, mode: mode === 'observe' ? 'observe' : 'bridge', credentials }
 }
 
-function one<Value>(placeholder: string, usual: string, read: Reader<Value>, help: string): Setting<Value> {
+function one<Value>(
+  placeholder: string,
+  usual: string,
+  read: Reader<Value>,
+  help: string,
+): Setting<Value> {
   return {
     placeholder,
     usual,
     help,
     isList: false,
     read(given, faults) {
-      for (const { source } of given.slice(1)) faults.push({ source, sentence: 'this is set a second time: keep one line' })
+      for (const { source } of given.slice(1))
+        faults.push({ source, sentence: 'this is set a second time: keep one line' })
       // Incomplete settings are never used.
       return readEach(given.slice(0, 1), read, faults)[0] as Value
     },
@@ -257,15 +322,33 @@ function one<Value>(placeholder: string, usual: string, read: Reader<Value>, hel
 }
 
 /** Each line is an item. */
-function lines<Item>(placeholder: string, usual: string, read: Reader<Item>, help: string): Setting<readonly Item[]> {
-  const isItem = ({ text }: Given): boolean => text !== 'none' && (text !== 'auto' || usual !== 'auto')
-  return { placeholder, usual, help, isList: true, read: (given, faults) => readEach(given.filter(isItem), read, faults) }
+function lines<Item>(
+  placeholder: string,
+  usual: string,
+  read: Reader<Item>,
+  help: string,
+): Setting<readonly Item[]> {
+  const isItem = ({ text }: Given): boolean =>
+    text !== 'none' && (text !== 'auto' || usual !== 'auto')
+  return {
+    placeholder,
+    usual,
+    help,
+    isList: true,
+    read: (given, faults) => readEach(given.filter(isItem), read, faults),
+  }
 }
 
 /** Items are divided by commas or blanks, or stand on several lines. */
-function words<Item>(placeholder: string, usual: string, read: Reader<Item>, help: string): Setting<readonly Item[]> {
+function words<Item>(
+  placeholder: string,
+  usual: string,
+  read: Reader<Item>,
+  help: string,
+): Setting<readonly Item[]> {
   const setting = lines(placeholder, usual, read, help)
-  const divide = ({ text, source }: Given): Given[] => text.split(/[\s,]+/).map((word) => ({ text: unquoted(word), source }))
+  const divide = ({ text, source }: Given): Given[] =>
+    text.split(/[\s,]+/).map((word) => ({ text: unquoted(word), source }))
   return { ...setting, read: (given, faults) => setting.read(given.flatMap(divide), faults) }
 }
 
@@ -290,19 +373,24 @@ function unless<Value>(none: string, read: Reader<Value>): Reader<Value | undefi
 function word<Word extends string>(...allowed: readonly Word[]): Reader<Word> {
   return (text) => {
     const found = allowed.find((one) => one === text.toLowerCase())
-    if (found === undefined) throw invalid(`"${text}" is not possible here: use ${allowed.join(', ')}`)
+    if (found === undefined)
+      throw invalid(`"${text}" is not possible here: use ${allowed.join(', ')}`)
     return found
   }
 }
 
 /** The words that Asterisk takes for yes and no. */
 function yesOrNo(text: string): boolean {
-  return /^(yes|true|y|t|1|on)$/.test(word('yes', 'true', 'y', 't', '1', 'on', 'no', 'false', 'n', 'f', '0', 'off')(text, ''))
+  return /^(yes|true|y|t|1|on)$/.test(
+    word('yes', 'true', 'y', 't', '1', 'on', 'no', 'false', 'n', 'f', '0', 'off')(text, ''),
+  )
 }
 
 function webAddress(text: string): string {
   if (/^https?:\/\//i.test(text) && URL.canParse(text)) return text
-  throw invalid(`"${text.slice(0, 60)}" is not the address of a page, such as https://pbx1.example.com/`)
+  throw invalid(
+    `"${text.slice(0, 60)}" is not the address of a page, such as https://pbx1.example.com/`,
+  )
 }
 
 /** Reads a whole number. */
@@ -319,7 +407,8 @@ function shortName(text: string): string {
 
 function pattern(text: string): string {
   const fault = nameFault(text)
-  if (fault !== undefined) throw invalid(`"${text.slice(0, 64)}" is not a pattern such as Custom:night*: ${fault}`)
+  if (fault !== undefined)
+    throw invalid(`"${text.slice(0, 64)}" is not a pattern such as Custom:night*: ${fault}`)
   return text
 }
 
@@ -331,17 +420,23 @@ export function path(text: string, directory: string): string {
 /** An extension and its hint. The context is `default` if none is written, as in the dialplan. */
 function namedHint(text: string): readonly [extension: string, hint: Hint] {
   const plain = text.replaceAll(/["“”]/g, '')
-  const [, extension, context = '@default', devices = ''] = /^([^\s@,]+)(@[^\s@,]+)?\s*,(.+)$/.exec(plain) ?? []
+  const [, extension, context = '@default', devices = ''] =
+    /^([^\s@,]+)(@[^\s@,]+)?\s*,(.+)$/.exec(plain) ?? []
   const hint = parseHint(devices)
-  if (extension !== undefined && hint.devices.length + hint.presence.length > 0) return [extension + context, hint]
-  throw invalid(`"${text.slice(0, 80)}" is not a hint such as 1234@default, PJSIP/alice&Custom:door`)
+  if (extension !== undefined && hint.devices.length + hint.presence.length > 0)
+    return [extension + context, hint]
+  throw invalid(
+    `"${text.slice(0, 80)}" is not a hint such as 1234@default, PJSIP/alice&Custom:door`,
+  )
 }
 
 function user(text: string): readonly [number: string, devices: readonly string[]] {
   const [, number, phones = ''] = /^(\d+)\s*,(.+)$/.exec(text.replaceAll(/["“”]/g, '')) ?? []
   const { devices } = parseHint(phones)
   if (number !== undefined && devices.length > 0) return [number, devices]
-  throw invalid(`"${text.slice(0, 80)}" is not a number and its phones, such as 200, DAHDI/1&PJSIP/5001`)
+  throw invalid(
+    `"${text.slice(0, 80)}" is not a number and its phones, such as 200, DAHDI/1&PJSIP/5001`,
+  )
 }
 
 function program(text: string, directory: string): string {
@@ -350,17 +445,21 @@ function program(text: string, directory: string): string {
     accessSync(file, constants.X_OK)
     return file
   } catch {
-    throw invalid(`${file} is not a program that this user can run: name one with its whole path and without arguments`)
+    throw invalid(
+      `${file} is not a program that this user can run: name one with its whole path and without arguments`,
+    )
   }
 }
 
 /**
- * systemd names the directory that it made for the service. Other users ask the node of the service too: a second node on this server would have
- * the same entity ID, and replace its states.
+ * systemd names the directory that it made for the service. Other users ask the node of the service
+ * too: a second node on this server would have the same entity ID, and replace its states.
  */
 function defaultDataDirectory(): string {
   const ofService = process.env['STATE_DIRECTORY'] ?? '/var/lib/lampfield'
-  return process.getuid?.() === 0 || existsSync(ofService) ? ofService : join(homedir(), '.local/state/lampfield')
+  return process.getuid?.() === 0 || existsSync(ofService)
+    ? ofService
+    : join(homedir(), '.local/state/lampfield')
 }
 
 /** The classes of POSIX, as JavaScript writes them between brackets. Letters match in any case. */
@@ -376,10 +475,16 @@ const posixClasses: Readonly<Record<string, string>> = {
   xdigit: '0-9a-f',
 }
 
-/** Reads a filter of Asterisk, such as `^PJSIP/[[:digit:]]+$`. Some people write only one pair of brackets. */
+/**
+ * Reads a filter of Asterisk, such as `^PJSIP/[[:digit:]]+$`. Some people write only one pair of
+ * brackets.
+ */
 function regex(text: string): RegExp {
   const source = text.replaceAll(/\[(?:\[:[a-z]+:\]|[^\]])+\]/g, (set) =>
-    (/^\[:[a-z]+:\]$/.test(set) ? `[${set}]` : set).replaceAll(/\[:([a-z]+):\]/g, (written, name: string) => posixClasses[name] ?? written),
+    (/^\[:[a-z]+:\]$/.test(set) ? `[${set}]` : set).replaceAll(
+      /\[:([a-z]+):\]/g,
+      (written, name: string) => posixClasses[name] ?? written,
+    ),
   )
   try {
     return new RegExp(source, 'i')
@@ -392,7 +497,9 @@ function regex(text: string): RegExp {
 function address(text: string): Address {
   const written = /^\d{1,5}$/.test(text) ? `127.0.0.1:${text}` : text
   if (!/:\d{1,5}$|^\//.test(written))
-    throw invalid(`"${text.slice(0, 60)}" is not an address: write an IP address and a port, such as 127.0.0.1:8090`)
+    throw invalid(
+      `"${text.slice(0, 60)}" is not an address: write an IP address and a port, such as 127.0.0.1:8090`,
+    )
   const [, kind, host = '', , port] = parseAddress(written).split('/')
   if (kind?.startsWith('ip') !== true && host !== 'localhost')
     throw invalid(`"${text}" has a name: write an IP address, such as 127.0.0.1:8090`)

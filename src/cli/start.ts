@@ -14,7 +14,13 @@ import { createNode, type Node } from '../cluster/node.ts'
 import { isStoreOf01 } from '../cluster/storage/storage-0.1.ts'
 import { connectionsFact } from '../control/connections.ts'
 import type { ControlServer } from '../control/server.ts'
-import { faultsError, readConfiguration, type Configuration, type Flags, type SettingView } from './configuration.ts'
+import {
+  faultsError,
+  readConfiguration,
+  type Configuration,
+  type Flags,
+  type SettingView,
+} from './configuration.ts'
 import { Hooks } from './hooks.ts'
 import { createLogger } from './log.ts'
 import { Restart } from './restart.ts'
@@ -25,7 +31,10 @@ import { valueText, type Terminal } from './terminal.ts'
 /** After a planned restart, the node meets the others within this time. */
 const meetMaxMs = 1000
 
-/** A node that stops for good waits at most so long until others have its lasting values. Docker kills it after 10 s. */
+/**
+ * A node that stops for good waits at most so long until others have its lasting values. Docker
+ * kills it after 10 s.
+ */
 const handOverMs = 3000
 
 /** What takes effect when the configuration is read again. All other settings need a restart. */
@@ -36,7 +45,11 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
   const read = (): Configuration => readConfiguration(flags, terminal.env)
   const configuration = read()
   if (configuration.faults.length > 0) throw faultsError(configuration)
-  const service = new Service(configuration, createLogger(configuration.settings.general, terminal), version)
+  const service = new Service(
+    configuration,
+    createLogger(configuration.settings.general, terminal),
+    version,
+  )
   const stopping = new AbortController()
   const stop = (signal: NodeJS.Signals): void => {
     // The second Ctrl-C does not wait.
@@ -45,7 +58,10 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
   }
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGUSR2', stop)
   // In a terminal it means that the window was closed.
-  process.on('SIGHUP', () => void (terminal.stdin.isTTY === true ? stop('SIGHUP') : service.reload(read())))
+  process.on(
+    'SIGHUP',
+    () => void (terminal.stdin.isTTY === true ? stop('SIGHUP') : service.reload(read())),
+  )
   try {
     await service.start(stopping.signal)
     if (!stopping.signal.aborted) await once(stopping.signal, 'abort')
@@ -78,7 +94,9 @@ class Service {
     this.#version = version
     const log = (this.#log = pinoLog(logger))
     for (const { source, sentence } of warnings) log.warn(`${source}: ${sentence}`)
-    const usesDefaultDirectory = views.some(({ name, source }) => name === 'data_dir' && source === 'default')
+    const usesDefaultDirectory = views.some(
+      ({ name, source }) => name === 'data_dir' && source === 'default',
+    )
     const keepsEntityId = isStoreOf01(join(general.dataDir, 'store'))
     const events = (['device_state', 'mwi'] as const).map((channel) => ({
       channel,
@@ -88,8 +106,11 @@ class Service {
     const node = (this.#node = createNode({
       cluster: general.cluster,
       name: general.name,
-      // Asterisk takes the same one. Further nodes on this machine have other directories, and need others. Version 0.1 kept its own.
-      entityId: general.entityId ?? (usesDefaultDirectory && !keepsEntityId ? interfaceEntityId() : undefined),
+      // Asterisk takes the same one. Further nodes on this machine have other directories, and need
+      // others. Version 0.1 kept its own.
+      entityId:
+        general.entityId ??
+        (usesDefaultDirectory && !keepsEntityId ? interfaceEntityId() : undefined),
       dataDirectory: general.dataDir,
       channels: [...events.filter(({ publish, subscribe }) => publish || subscribe), 'shared_db'],
       latestDevices: reducers.latest,
@@ -130,14 +151,18 @@ class Service {
     await node.start({ prepare })
     this.#bridge?.start()
     // The page takes the processor for a while. So the others get the states of this node first.
-    if (this.#restart.end()) await node.until(isConnected, { signal: AbortSignal.timeout(meetMaxMs) }).catch(() => {})
+    if (this.#restart.end())
+      await node.until(isConnected, { signal: AbortSignal.timeout(meetMaxMs) }).catch(() => {})
     const { ControlServer } = await import('../control/server.ts')
     const control = (this.#control = new ControlServer(node, {
       dataDirectory: this.#settings.general.dataDir,
       version: this.#version,
       entriesMax: this.#settings.general.entriesMax,
       log,
-      settings: () => this.#views.map((view) => (view.name === 'entity_id' ? { ...view, value: node.entity } : view)),
+      settings: () =>
+        this.#views.map((view) =>
+          view.name === 'entity_id' ? { ...view, value: node.entity } : view,
+        ),
       hints: () => new Map(this.#settings.hints.hint),
       logLevel: this.#logger as { level: LogLevel },
       counts: () => ({ ...this.#hooks.counts(), ...this.#bridge?.counts() }),
@@ -147,12 +172,16 @@ class Service {
     node.introduce(() => this.#facts())
     node.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
       if (!this.#logger.isLevelEnabled('debug')) return
-      log.debug(`${key}: ${valueText(before)} -> ${valueText(after)}. ${node.explain(channel, key).rule}`)
+      log.debug(
+        `${key}: ${valueText(before)} -> ${valueText(after)}. ${node.explain(channel, key).rule}`,
+      )
     })
     log.info(`this node listens on ${this.#ports().join(', ')}`)
     if (control.url !== undefined) log.info(`the page is at ${control.url}`)
     if (!node.keyed)
-      log.warn(`cluster "${node.cluster}" is open: everyone on the network can join and write. Make a key with "lampfield invite"`)
+      log.warn(
+        `cluster "${node.cluster}" is open: everyone on the network can join and write. Make a key with "lampfield invite"`,
+      )
     notifySystemd('READY=1')
     const beatMs = watchdogMs()
     if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1'), beatMs).unref()
@@ -170,7 +199,8 @@ class Service {
 
   /** What the other servers show of this one. */
   #facts(): Readonly<Record<string, string>> {
-    const page = this.#settings.general.pageUrl ?? pageAddress(this.#control?.url, this.#node.addresses())
+    const page =
+      this.#settings.general.pageUrl ?? pageAddress(this.#control?.url, this.#node.addresses())
     const status = this.#bridge?.status()
     const follow = this.#settings.asterisk.follow.join()
     return {
@@ -182,7 +212,10 @@ class Service {
     }
   }
 
-  /** With `isRestart` the lamps of this node stay as they are for some seconds, here and on other servers. */
+  /**
+   * With `isRestart` the lamps of this node stay as they are for some seconds, here and on other
+   * servers.
+   */
   async stop(isRestart: boolean): Promise<void> {
     const returnMs = isRestart ? this.#restart.begin() : 0
     this.#hooks.use(undefined)
@@ -199,11 +232,17 @@ class Service {
       this.#node.usePeers(settings.general.peer)
       this.#hooks.use(settings.hooks)
       this.#logger.level = settings.general.logLevel
-      const changed = views.filter(({ value }, at) => value !== this.#views[at]?.value).map(({ name }) => name)
+      const changed = views
+        .filter(({ value }, at) => value !== this.#views[at]?.value)
+        .map(({ name }) => name)
       const waiting = changed.filter((name) => !liveSettings.test(name))
       this.#settings = settings
-      this.#views = views.map((view, at) => (liveSettings.test(view.name) ? view : this.#views[at]!))
-      this.#log.info(`the configuration was read again. Changed: ${changed.join(', ') || 'nothing'}`)
+      this.#views = views.map((view, at) =>
+        liveSettings.test(view.name) ? view : this.#views[at]!,
+      )
+      this.#log.info(
+        `the configuration was read again. Changed: ${changed.join(', ') || 'nothing'}`,
+      )
       if (waiting.length > 0) this.#log.warn(`the node must be restarted for ${waiting.join(', ')}`)
     } catch (error) {
       this.#log.error(`the configuration stays as it was: ${(error as Error).message}`)
@@ -214,11 +253,14 @@ class Service {
 /** Where other machines reach the page. Undefined if they do not. */
 function pageAddress(url: string | undefined, addresses: readonly string[]): string | undefined {
   if (url === undefined || /\/\/(127\.|\[::1\])/.test(url)) return undefined
-  const own = addresses.map(hostOf).find((host) => /^[\d.]+$/.test(host) && !host.startsWith('127.'))
+  const own = addresses
+    .map(hostOf)
+    .find((host) => /^[\d.]+$/.test(host) && !host.startsWith('127.'))
   return own === undefined ? undefined : url.replace(/0\.0\.0\.0|\[::\]/, own)
 }
 
-const isConnected = (node: Node): boolean => node.members().some(({ status, connected }) => status === 'alive' && connected)
+const isConnected = (node: Node): boolean =>
+  node.members().some(({ status, connected }) => status === 'alive' && connected)
 
 const httpOptions = ({ general: { http, httpTokenFile } }: Settings) =>
   http === undefined ? undefined : { ...http, tokenFile: httpTokenFile }

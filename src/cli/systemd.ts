@@ -4,8 +4,8 @@ import { realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 
 /**
- * Tells systemd that this process is `READY=1`, or still alive with `WATCHDOG=1`. Node.js has no datagram sockets in the file system, so a
- * program of systemd sends the message.
+ * Tells systemd that this process is `READY=1`, or still alive with `WATCHDOG=1`. Node.js has no
+ * datagram sockets in the file system, so a program of systemd sends the message.
  */
 export function notifySystemd(message: string): void {
   if (process.env['NOTIFY_SOCKET'] === undefined) return
@@ -18,8 +18,8 @@ export function notifySystemd(message: string): void {
 const restartDelayMs = 10_000
 
 /**
- * Waits before a service ends that could not start. systemd restarts it at once, which is right only after a crash: a damaged store or a missing
- * address will still be there.
+ * Waits before a service ends that could not start. systemd restarts it at once, which is right
+ * only after a crash: a damaged store or a missing address will still be there.
  */
 export async function delayRestart(): Promise<void> {
   if (process.env['NOTIFY_SOCKET'] === undefined) return
@@ -35,19 +35,27 @@ export function watchdogMs(): number | undefined {
 }
 
 /**
- * Before version 246, `systemd-notify` can end before systemd has seen whose message it was. The message is lost then, and systemd would end a
- * healthy node.
+ * Before version 246, `systemd-notify` can end before systemd has seen whose message it was. The
+ * message is lost then, and systemd would end a healthy node.
  */
 export function losesNotifications(): boolean {
-  const [, version] = /^systemd (\d+)/.exec(spawnSync('systemctl', ['--version'], { encoding: 'utf8' }).stdout) ?? []
+  const [, version] =
+    /^systemd (\d+)/.exec(spawnSync('systemctl', ['--version'], { encoding: 'utf8' }).stdout) ?? []
   return Number(version) < 246
 }
 
 /** A systemd unit that runs this program on this machine. */
 export function systemdUnit(user: string, config: string | undefined): string {
   // npx starts the program through a link in its cache.
-  const program = [process.execPath, realpathSync(process.argv[1] ?? ''), 'start', ...(config === undefined ? [] : ['--config', config])]
-  const command = program.map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`).join(' ')
+  const program = [
+    process.execPath,
+    realpathSync(process.argv[1] ?? ''),
+    'start',
+    ...(config === undefined ? [] : ['--config', config]),
+  ]
+  const command = program
+    .map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`)
+    .join(' ')
   return `# Install it as root:
 #   useradd --system ${user} && mkdir -p /etc/lampfield && chown -R ${user} /etc/lampfield
 #   lampfield systemd > /etc/systemd/system/lampfield.service

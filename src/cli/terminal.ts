@@ -34,15 +34,31 @@ const colours: Readonly<Record<string, Colour>> = {
 /** The colour of a state or status. */
 export const colourOf = (word: string): Colour | undefined => colours[word]
 
-/** Text in a colour if the output is a terminal. The default is the colour of the state or status that the text names. */
-export function paint(output: Output, text: string, colour: Colour | undefined = colourOf(text)): string {
+/**
+ * Text in a colour if the output is a terminal. The default is the colour of the state or status
+ * that the text names.
+ */
+export function paint(
+  output: Output,
+  text: string,
+  colour: Colour | undefined = colourOf(text),
+): string {
   return output.isTTY === true && colour !== undefined ? styleText(colour, text) : text
 }
 
 /** Rows in aligned columns, numbers on the right. */
-export function table<Row>(output: Output, rows: readonly Row[], columns: Readonly<Record<string, (row: Row) => string | number>>): string {
-  const cells = [Object.keys(columns), ...rows.map((row) => Object.values(columns).map((cell) => cell(row)))]
-  const widths = Object.keys(columns).map((_, column) => cells.reduce((width, line) => Math.max(width, String(line[column]).length), 0))
+export function table<Row>(
+  output: Output,
+  rows: readonly Row[],
+  columns: Readonly<Record<string, (row: Row) => string | number>>,
+): string {
+  const cells = [
+    Object.keys(columns),
+    ...rows.map((row) => Object.values(columns).map((cell) => cell(row))),
+  ]
+  const widths = Object.keys(columns).map((_, column) =>
+    cells.reduce((width, line) => Math.max(width, String(line[column]).length), 0),
+  )
   const isNumber = widths.map((_, column) => typeof cells[1]?.[column] === 'number')
   const aligned = (cell: string | number, column: number): string => {
     const blanks = ' '.repeat((widths[column] ?? 0) - String(cell).length)
@@ -56,7 +72,9 @@ export function table<Row>(output: Output, rows: readonly Row[], columns: Readon
 export const dateText = (time: number): string => new Date(time).toLocaleString('sv')
 
 /** The column EXPIRES of a table, or no column if none of its rows expires. */
-export function expiryColumn<Row extends { readonly expiresAt?: number }>(rows: readonly Row[]): Record<string, (row: Row) => string> {
+export function expiryColumn<Row extends { readonly expiresAt?: number }>(
+  rows: readonly Row[],
+): Record<string, (row: Row) => string> {
   if (rows.every(({ expiresAt }) => expiresAt === undefined)) return {}
   return { EXPIRES: ({ expiresAt }) => (expiresAt === undefined ? '-' : dateText(expiresAt)) }
 }
@@ -66,7 +84,9 @@ export function valueText(value: unknown): string {
   if (value === null || value === undefined) return 'nothing'
   if (typeof value === 'string') return value
   const { newMessages, oldMessages } = value as Partial<MailboxCounts>
-  return newMessages === undefined ? JSON.stringify(value) : `${newMessages} new, ${oldMessages} old`
+  return newMessages === undefined
+    ? JSON.stringify(value)
+    : `${newMessages} new, ${oldMessages} old`
 }
 
 /** A duration in its largest fitting unit, such as `4.2 s` or `17 min`. */
@@ -86,6 +106,7 @@ export function durationText(ms: number): string {
 /** The local time of day, to the millisecond, after the date if it is not today. */
 export function timeText(time: string | number): string {
   const date = new Date(time)
-  const day = date.toDateString() === new Date().toDateString() ? '' : `${date.toLocaleDateString('sv')} `
+  const day =
+    date.toDateString() === new Date().toDateString() ? '' : `${date.toLocaleDateString('sv')} `
   return `${day}${date.toTimeString().slice(0, 8)}.${String(date.getMilliseconds()).padStart(3, '0')}`
 }

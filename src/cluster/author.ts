@@ -1,4 +1,7 @@
-/** The entries of this node: it gives them their time and stamp, publishes them, keeps them on disk, and withdraws them when they end. */
+/**
+ * The entries of this node: it gives them their time and stamp, publishes them, keeps them on disk,
+ * and withdraws them when they end.
+ */
 import { hash } from 'node:crypto'
 import { isLasting, type AnyChannel } from '../model/channel.ts'
 import { isHeld } from '../model/cluster-state.ts'
@@ -17,7 +20,10 @@ export interface WriteOptions extends Lifetime {
   readonly time?: number | undefined
 }
 
-/** A deletion stays in the own feed for so long, which brings it to the live nodes. Later the registers alone have it. */
+/**
+ * A deletion stays in the own feed for so long, which brings it to the live nodes. Later the
+ * registers alone have it.
+ */
 const deletionMs = 60_000
 
 export class Author {
@@ -39,14 +45,20 @@ export class Author {
     readonly replicator: Pick<Replicator, 'set'>,
     readonly store: NodeStore,
   ) {
-    ;[this.#lasting, this.#clock, this.#expiries] = [replica.lasting, settings.clock, new Expiries(settings.clock)]
+    ;[this.#lasting, this.#clock, this.#expiries] = [
+      replica.lasting,
+      settings.clock,
+      new Expiries(settings.clock),
+    ]
   }
 
   /** Publishes the entries of the last run again, with their times and stamps. */
   restore(incarnation: number): void {
     this.#incarnation = incarnation
     const { channels } = this.settings
-    for (const kept of this.store.takeEntries((channel) => channels.get(channel)?.publish === true)) {
+    for (const kept of this.store.takeEntries(
+      (channel) => channels.get(channel)?.publish === true,
+    )) {
       const [{ channel }, { key, entry, expiry }] = [channels.get(kept.channel)!, kept]
       const ttlMs = expiry && remainingMs(expiry, this.#clock)
       if (isLasting(channel, key)) this.#restoreLasting(channel, kept)
@@ -56,9 +68,11 @@ export class Author {
   }
 
   #restoreLasting(channel: AnyChannel, { key, entry, expiry }: KeptEntry): void {
-    // A value with a signal must not pass for expired: other nodes still show it, and need the deletion.
+    // A value with a signal must not pass for expired: other nodes still show it, and need the
+    // deletion.
     const endMs = expiry?.ttlMs === 0 ? undefined : expiry?.endMs
-    const endOf = (ttlMs: number): End => this.#lasting.endOnDisk(endMs ?? this.#clock.wallMs() + ttlMs, ttlMs)
+    const endOf = (ttlMs: number): End =>
+      this.#lasting.endOnDisk(endMs ?? this.#clock.wallMs() + ttlMs, ttlMs)
     this.#write(channel, key, entry, {}, endOf)
     if (expiry === undefined || !this.#isNewest(channel, key)) return
     if (expiry.ttlMs === 0) return this.#end(channel, key)
@@ -75,12 +89,22 @@ export class Author {
   }
 
   /** Resolves when the entry is on disk, if it belongs there. */
-  set(channel: AnyChannel, key: string, value: unknown, options: WriteOptions, expiry?: Expiry): Promise<void> | undefined {
+  set(
+    channel: AnyChannel,
+    key: string,
+    value: unknown,
+    options: WriteOptions,
+    expiry?: Expiry,
+  ): Promise<void> | undefined {
     const { kept = true, time = this.#nextTime(channel, key), ttlMs = 0, signal } = options
     const isLastingKey = isLasting(channel, key)
-    const entry: Stored = isLastingKey ? [value, time, ...this.#stamp(channel, ttlMs, signal !== undefined)] : [value, time]
+    const entry: Stored = isLastingKey
+      ? [value, time, ...this.#stamp(channel, ttlMs, signal !== undefined)]
+      : [value, time]
     // Listeners can write the key again, so the disk comes first.
-    const written = this.store.keeps(channel, key) ? this.store.keepEntry(channel, key, kept ? entry : undefined, expiry) : undefined
+    const written = this.store.keeps(channel, key)
+      ? this.store.keepEntry(channel, key, kept ? entry : undefined, expiry)
+      : undefined
     this.#write(channel, key, entry, isLastingKey ? { signal } : options)
     return written
   }
@@ -89,38 +113,61 @@ export class Author {
   get(channel: AnyChannel, key: string): unknown {
     const [value, , , , ttlMs = 0] = this.replica.own.get(channel.name, key) ?? []
     if (!isLasting(channel, key)) return value
-    return ttlMs > 0 && this.replica.states.get(channel.name)!.get(key) === undefined ? undefined : (value ?? undefined)
+    return ttlMs > 0 && this.replica.states.get(channel.name)!.get(key) === undefined
+      ? undefined
+      : (value ?? undefined)
   }
 
-  /** Withdraws the own entry, or deletes a lasting key on all nodes. Returns whether there was a value. */
+  /**
+   * Withdraws the own entry, or deletes a lasting key on all nodes. Returns whether there was a
+   * value.
+   */
   async withdraw(channel: AnyChannel, key: string, time?: number): Promise<boolean> {
     const isLastingKey = isLasting(channel, key)
-    if ((isLastingKey ? this.replica.states.get(channel.name)!.get(key) : this.replica.own.get(channel.name, key)) === undefined)
+    if (
+      (isLastingKey
+        ? this.replica.states.get(channel.name)!.get(key)
+        : this.replica.own.get(channel.name, key)) === undefined
+    )
       return false
-    const entry: Stored | undefined = isLastingKey ? [null, time ?? this.#nextTime(channel, key), this.#writerId, 0] : undefined
+    const entry: Stored | undefined = isLastingKey
+      ? [null, time ?? this.#nextTime(channel, key), this.#writerId, 0]
+      : undefined
     const written = this.store.keepEntry(channel, key, entry)
     this.#write(channel, key, entry)
     await written
     return true
   }
 
-  /** Withdraws the own entries of lasting keys that have no value any more, and deletes what was bound to an earlier run. Call it now and then. */
+  /**
+   * Withdraws the own entries of lasting keys that have no value any more, and deletes what was
+   * bound to an earlier run. Call it now and then.
+   */
   *tidy(): Work {
     const [{ touched }, now] = [this.#lasting, this.#clock.now()]
     const [keys, deleted]: [Key[], Key[]] = [[...touched.values()], []]
-    const old = this.#deletions.filter(({ at }) => now >= at + deletionMs).flatMap((each) => each.keys)
-    this.#deletions = [...this.#deletions.filter(({ at }) => now < at + deletionMs), { at: now, keys: deleted }]
+    const old = this.#deletions
+      .filter(({ at }) => now >= at + deletionMs)
+      .flatMap((each) => each.keys)
+    this.#deletions = [
+      ...this.#deletions.filter(({ at }) => now < at + deletionMs),
+      { at: now, keys: deleted },
+    ]
     touched.clear()
     for (const [index, { channel: name, key }] of [...keys, ...old].entries()) {
       if (this.#isStopped) return
       const state = this.replica.states.get(name)!
       const { channel } = state
       const { isBound = false, writer = '' } = state.newest(key) ?? {}
-      const isOrphan = isBound && writer.startsWith(this.#serverId) && ![...this.#writers.values()].includes(writer)
+      const isOrphan =
+        isBound &&
+        writer.startsWith(this.#serverId) &&
+        ![...this.#writers.values()].includes(writer)
       if (isOrphan && this.settings.channels.get(name)!.publish) this.#end(channel, key)
       if (state.get(key) !== undefined || !isLasting(channel, key)) continue
       const [value] = this.replica.own.get(name, key) ?? []
-      if (value === null && index < keys.length && this.#isNewest(channel, key)) deleted.push({ channel: name, key })
+      if (value === null && index < keys.length && this.#isNewest(channel, key))
+        deleted.push({ channel: name, key })
       else if (value !== undefined) this.#remove(channel, key)
       yield
     }
@@ -139,14 +186,20 @@ export class Author {
 
   /** The same in each run of this server, and another one on the other server of a pair. */
   get #serverId(): string {
-    return digitsOf(this.replica.own.entity) + hash('sha1', this.settings.name, 'base64url').slice(0, 3)
+    return (
+      digitsOf(this.replica.own.entity) + hash('sha1', this.settings.name, 'base64url').slice(0, 3)
+    )
   }
 
-  /** No dot is given twice: not by a restored disk, and not by a machine that has noticed its return to a snapshot. */
+  /**
+   * No dot is given twice: not by a restored disk, and not by a machine that has noticed its return
+   * to a snapshot.
+   */
   get #writerId(): string {
     const { peer, entity, continuedAfter } = this.replica.own
     const of = `${peer} ${entity} ${this.#incarnation} ${continuedAfter}`
-    if (!this.#writers.has(of)) this.#writers.set(of, this.#serverId + hash('sha1', of, 'base64url').slice(0, 8))
+    if (!this.#writers.has(of))
+      this.#writers.set(of, this.#serverId + hash('sha1', of, 'base64url').slice(0, 8))
     return this.#writers.get(of)!
   }
 
@@ -156,14 +209,31 @@ export class Author {
   }
 
   /** Publishes an entry, or withdraws it with undefined. */
-  #write(channel: AnyChannel, key: string, entry: Stored | undefined, lifetime?: Lifetime, endOf?: (ttlMs: number) => End): void {
+  #write(
+    channel: AnyChannel,
+    key: string,
+    entry: Stored | undefined,
+    lifetime?: Lifetime,
+    endOf?: (ttlMs: number) => End,
+  ): void {
     const [{ name }, lasting] = [channel, this.#lasting]
-    this.#expiries.watch(name, key, lifetime, () => (!isLasting(channel, key) || this.#isNewest(channel, key)) && this.#end(channel, key))
+    this.#expiries.watch(
+      name,
+      key,
+      lifetime,
+      () => (!isLasting(channel, key) || this.#isNewest(channel, key)) && this.#end(channel, key),
+    )
     if (!isLasting(channel, key)) return this.replicator.set(name, key, entry)
     if (entry !== undefined) {
-      const version = versionOf(key, this.replica.own.entity, entry, endOf ?? ((ttlMs) => lasting.endIn(ttlMs, ttlMs, false)))
+      const version = versionOf(
+        key,
+        this.replica.own.entity,
+        entry,
+        endOf ?? ((ttlMs) => lasting.endIn(ttlMs, ttlMs, false)),
+      )
       // A loser is withdrawn if the key has no value.
-      if (!lasting.add(name, key, version)) lasting.touched.set(idOf({ channel: name, key }), { channel: name, key })
+      if (!lasting.add(name, key, version))
+        lasting.touched.set(idOf({ channel: name, key }), { channel: name, key })
     }
     this.replicator.set(name, key, entry)
     lasting.keep(name, key)
@@ -171,7 +241,11 @@ export class Author {
 
   /** The deletion of a lasting value has the next time after it, so it defeats no later write. */
   #end(channel: AnyChannel, key: string): void {
-    this.withdraw(channel, key, (this.replica.states.get(channel.name)!.newest(key)?.time ?? 0) + 1).catch(ignore)
+    this.withdraw(
+      channel,
+      key,
+      (this.replica.states.get(channel.name)!.newest(key)?.time ?? 0) + 1,
+    ).catch(ignore)
   }
 
   /** Takes an entry out of the own feed and off the disk. A lasting key keeps its state. */

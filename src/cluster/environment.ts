@@ -1,4 +1,7 @@
-/** What a node needs from its environment. Tests replace each part, so that whole clusters run in virtual time. */
+/**
+ * What a node needs from its environment. Tests replace each part, so that whole clusters run in
+ * virtual time.
+ */
 
 /** Cancels what was started. A second call does nothing. */
 export type Cancel = () => void
@@ -8,7 +11,9 @@ export interface Clock {
   wallMs(): number
   /** Milliseconds of a monotonic clock. All deadlines use it. */
   now(): number
-  /** Calls once after `delayMs`. With 0 it calls when the current turn of the event loop is over. */
+  /**
+   * Calls once after `delayMs`. With 0 it calls when the current turn of the event loop is over.
+   */
   after(delayMs: number, task: () => void): Cancel
 }
 
@@ -36,7 +41,10 @@ export function every(clock: Clock, periodMs: number, task: () => void): Cancel 
   return () => cancel()
 }
 
-/** Sleeps until the earliest time that it is given, and then calls once. It takes times between `start` and `stop`. */
+/**
+ * Sleeps until the earliest time that it is given, and then calls once. It takes times between
+ * `start` and `stop`.
+ */
 export class Timer {
   #dueAt = Number.POSITIVE_INFINITY
   #cancel: Cancel | undefined
@@ -73,7 +81,9 @@ export class Timer {
   }
 }
 
-/** Resolves after `delayMs`, or at once when the signal is aborted. The caller checks the signal. */
+/**
+ * Resolves after `delayMs`, or at once when the signal is aborted. The caller checks the signal.
+ */
 export function pause(clock: Clock, delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal?.aborted === true) return resolve()
@@ -87,8 +97,15 @@ export function pause(clock: Clock, delayMs: number, signal?: AbortSignal): Prom
   })
 }
 
-/** Calls when `signal` aborts, unless `settled` does so first. A signal can live much longer than those who wait for it. */
-export function onAbort(signal: AbortSignal | undefined, settled: AbortSignal, call: () => void): void {
+/**
+ * Calls when `signal` aborts, unless `settled` does so first. A signal can live much longer than
+ * those who wait for it.
+ */
+export function onAbort(
+  signal: AbortSignal | undefined,
+  settled: AbortSignal,
+  call: () => void,
+): void {
   if (signal?.aborted === true) call()
   else signal?.addEventListener('abort', call, { once: true, signal: settled })
 }
@@ -99,7 +116,10 @@ const stepMaxMs = 8
 /** Work that can pause where it yields. It yields true where it must. */
 export type Work = Generator<boolean | void, void>
 
-/** Does long work in steps, between which the process can do other things. Short work is done when the call returns. */
+/**
+ * Does long work in steps, between which the process can do other things. Short work is done when
+ * the call returns.
+ */
 export function runInSteps(clock: Clock, work: Work): void {
   const end = clock.now() + stepMaxMs
   let step = work.next()
@@ -123,12 +143,17 @@ export const logLevels = ['error', 'warn', 'info', 'debug'] as const
 export type LogLevel = (typeof logLevels)[number]
 
 /** Where a node writes what it does. Each message is a sentence; `fields` are printed as JSON. */
-export type Log = Readonly<Record<LogLevel, (message: string, fields?: Readonly<Record<string, unknown>>) => void>>
+export type Log = Readonly<
+  Record<LogLevel, (message: string, fields?: Readonly<Record<string, unknown>>) => void>
+>
 
 /** The default of the library. */
 export const silentLog: Log = { error() {}, warn() {}, info() {}, debug() {} }
 
-/** A node logs from timers and sockets, where an error would end the process. A line that cannot be written is lost. */
+/**
+ * A node logs from timers and sockets, where an error would end the process. A line that cannot be
+ * written is lost.
+ */
 export function guardedLog(log: Log): Log {
   const guarded =
     (level: LogLevel): Log[LogLevel] =>
@@ -139,7 +164,12 @@ export function guardedLog(log: Log): Log {
         // The disk is full, for example, and there is no other place to say so.
       }
     }
-  return { error: guarded('error'), warn: guarded('warn'), info: guarded('info'), debug: guarded('debug') }
+  return {
+    error: guarded('error'),
+    warn: guarded('warn'),
+    info: guarded('info'),
+    debug: guarded('debug'),
+  }
 }
 
 /** The part of a pino logger that is used. Other loggers with `(fields, message)` fit too. */

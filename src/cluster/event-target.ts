@@ -24,14 +24,16 @@ interface Registration {
 }
 
 /**
- * Has the methods of an `EventTarget`, with typed events. Node's own class needs more time to deliver an event than a Lampfield node needs to
- * process a change.
+ * Has the methods of an `EventTarget`, with typed events. Node's own class needs more time to
+ * deliver an event than a Lampfield node needs to process a change.
  */
 export class TypedEventTarget<Events extends object> {
   /** Each list is replaced and never changed, so that listeners can come and go during an event. */
   readonly #registrations = new Map<keyof Events, readonly Registration[]>()
 
-  /** Calls the listener for each event of this name, until it is removed or the signal is aborted. */
+  /**
+   * Calls the listener for each event of this name, until it is removed or the signal is aborted.
+   */
   addEventListener<Name extends keyof Events & string>(
     name: Name,
     listener: (event: NodeEvent<Events[Name]>) => void,
@@ -40,7 +42,10 @@ export class TypedEventTarget<Events extends object> {
     this.listen(name, listener, options)
   }
 
-  removeEventListener<Name extends keyof Events & string>(name: Name, listener: (event: NodeEvent<any>) => void): void {
+  removeEventListener<Name extends keyof Events & string>(
+    name: Name,
+    listener: (event: NodeEvent<any>) => void,
+  ): void {
     this.#remove(name, (known) => known.listener === listener)
   }
 
@@ -54,7 +59,11 @@ export class TypedEventTarget<Events extends object> {
     demand('a listener', listener, aFunction)
     if (signal) demand('the option signal of addEventListener', signal, aSignal)
     const known = this.#registrations.get(name) ?? []
-    if (signal?.aborted === true || known.some((other) => other.listener === listener && other.channel === channel)) return
+    if (
+      signal?.aborted === true ||
+      known.some((other) => other.listener === listener && other.channel === channel)
+    )
+      return
     const removed = new AbortController()
     const registration = { listener, once, channel, removed }
     this.#registrations.set(name, [...known, registration])
@@ -66,11 +75,15 @@ export class TypedEventTarget<Events extends object> {
     return (this.#registrations.get(name)?.length ?? 0) > 0
   }
 
-  /** @internal An error in a listener ends the process, as with each uncaught error, but the other listeners are called first. */
+  /**
+   * @internal An error in a listener ends the process, as with each uncaught error, but the other
+   * listeners are called first.
+   */
   protected emit<Name extends keyof Events & string>(name: Name, detail: Events[Name]): void {
     for (const registration of this.#registrations.get(name) ?? []) {
       const { listener, once, channel } = registration
-      if (channel !== undefined && (detail as { readonly channel?: string }).channel !== channel) continue
+      if (channel !== undefined && (detail as { readonly channel?: string }).channel !== channel)
+        continue
       if (once) this.#remove(name, (other) => other === registration)
       try {
         listener({ type: name, detail })
@@ -84,7 +97,8 @@ export class TypedEventTarget<Events extends object> {
 
   #remove(name: keyof Events, isMeant: (registration: Registration) => boolean): void {
     const registrations = this.#registrations.get(name) ?? []
-    for (const registration of registrations) if (isMeant(registration)) registration.removed.abort()
+    for (const registration of registrations)
+      if (isMeant(registration)) registration.removed.abort()
     const kept = registrations.filter((registration) => !registration.removed.signal.aborted)
     this.#registrations.set(name, kept)
   }

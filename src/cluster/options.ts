@@ -13,13 +13,26 @@ import {
   type Kind,
   type Kinds,
 } from '../model/arguments.ts'
-import { aChannel, databaseChannel, demandReducer, deviceStateChannel, mwiChannel } from '../model/channel.ts'
+import {
+  aChannel,
+  databaseChannel,
+  demandReducer,
+  deviceStateChannel,
+  mwiChannel,
+} from '../model/channel.ts'
 import type { AnyChannel, ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'
 import { invalid } from '../model/error.ts'
 import { nameFault } from '../model/name.ts'
 import { parseListen, parsePeer } from './network/address.ts'
-import { guardedLog, logLevels, silentLog, systemClock, type Clock, type Log } from './environment.ts'
+import {
+  guardedLog,
+  logLevels,
+  silentLog,
+  systemClock,
+  type Clock,
+  type Log,
+} from './environment.ts'
 import { createIdentity, type Identity } from './network/identity.ts'
 import type { Network } from './network/network.ts'
 import type { Storage } from './storage/storage.ts'
@@ -39,43 +52,59 @@ export interface NodeOptions {
   /** Nodes with the same cluster name and cluster key find each other. Default `lampfield`. */
   readonly cluster?: string
   /**
-   * Six bytes such as `01:23:45:67:89:ab`. Default: the one that the data directory keeps; at the first start, one that is derived from
-   * this machine and the directory.
+   * Six bytes such as `01:23:45:67:89:ab`. Default: the one that the data directory keeps; at the
+   * first start, one that is derived from this machine and the directory.
    */
   readonly entityId?: string
   /** The display name. Default: the host name. */
   readonly name?: string
-  /** Where the node keeps its entity ID, persistent entries and the addresses of other nodes. Default: it keeps nothing. */
+  /**
+   * Where the node keeps its entity ID, persistent entries and the addresses of other nodes.
+   * Default: it keeps nothing.
+   */
   readonly dataDirectory?: string
   /** Default: `device_state` and `mwi`. */
   readonly channels?: readonly (ChannelOption | ChannelReference)[]
-  /** Device patterns, such as `Custom:night*`, for which the last write wins. All others are combined as in Asterisk. */
+  /**
+   * Device patterns, such as `Custom:night*`, for which the last write wins. All others are
+   * combined as in Asterisk.
+   */
   readonly latestDevices?: readonly string[]
   /**
-   * Addresses to listen on: `10.0.0.7:4001` or multiaddresses. Discovery uses the same network cards. Default: port 4001 of every card, or a free
-   * port if another program has it.
+   * Addresses to listen on: `10.0.0.7:4001` or multiaddresses. Discovery uses the same network
+   * cards. Default: port 4001 of every card, or a free port if another program has it.
    */
   readonly listen?: readonly string[]
-  /** Addresses of other nodes that multicast DNS does not reach: `pbx2.example.com`, `10.0.0.7:4002` or multiaddresses. */
+  /**
+   * Addresses of other nodes that multicast DNS does not reach: `pbx2.example.com`, `10.0.0.7:4002`
+   * or multiaddresses.
+   */
   readonly peers?: readonly string[]
   /** Whether to find nodes on the local network by multicast DNS. Default true. */
   readonly mdns?: boolean
   /**
-   * The cluster key: 32 bytes, or 64 hexadecimal digits. Only nodes with the same key can connect. To replace a key while the cluster runs, give several: the first one
-   * is used to connect with others, and all are accepted. Default: everyone on the network can join.
+   * The cluster key: 32 bytes, or 64 hexadecimal digits. Only nodes with the same key can connect.
+   * To replace a key while the cluster runs, give several: the first one is used to connect with
+   * others, and all are accepted. Default: everyone on the network can join.
    */
   readonly clusterKey?: Uint8Array | string | readonly (Uint8Array | string)[] | undefined
   /**
-   * Who can connect while there is no cluster key. `known`: loopback, private addresses, servers that mDNS discovers on the local link, `peers`, and the addresses of members. Default `everyone`, with an alarm if this node has a public address.
+   * Who can connect while there is no cluster key. `known`: loopback, private addresses, servers
+   * that mDNS discovers on the local link, `peers`, and the addresses of members. Default
+   * `everyone`, with an alarm if this node has a public address.
    */
   readonly admit?: 'everyone' | 'known'
   /**
-   * Milliseconds between two heartbeats, from 100 to 60,000. A silent node is dropped within 3 of them, whatever the size of the cluster. One that stalls for 2 of them is not. When many of n nodes fall silent together, it takes up to 2.5 + max(n, 10) / 4. The timeout of one across a WAN link is at least 15 s. Use the same value on all nodes. Default 1000.
+   * Milliseconds between two heartbeats, from 100 to 60,000. A silent node is dropped within 3 of
+   * them, whatever the size of the cluster. One that stalls for 2 of them is not. When many of n
+   * nodes fall silent together, it takes up to 2.5 + max(n, 10) / 4. The timeout of one across a
+   * WAN link is at least 15 s. Use the same value on all nodes. Default 1000.
    */
   readonly heartbeatMs?: number
   /**
-   * How many entries the cluster can have, at some 900 bytes each. Above 90 % of it, a node over its share cannot add keys. Smaller
-   * nodes still can, so a node stores up to twice as many. It ignores a node that alone has more than this. Default 250,000.
+   * How many entries the cluster can have, at some 900 bytes each. Above 90 % of it, a node over
+   * its share cannot add keys. Smaller nodes still can, so a node stores up to twice as many. It
+   * ignores a node that alone has more than this. Default 250,000.
    */
   readonly entriesMax?: number
   /** Default: silent. */
@@ -118,7 +147,10 @@ export interface Settings extends Omit<NodeOptions, 'clusterKey' | 'channels' | 
 const keysMax = 8
 const channelsMax = 16
 
-const aKey: Kind = { name: '32 bytes or 64 hexadecimal digits', test: (value) => isUint8Array(value) || aString.test(value) }
+const aKey: Kind = {
+  name: '32 bytes or 64 hexadecimal digits',
+  test: (value) => isUint8Array(value) || aString.test(value),
+}
 
 const kinds: Kinds<NodeOptions> = {
   cluster: aString,
@@ -135,30 +167,49 @@ const kinds: Kinds<NodeOptions> = {
   heartbeatMs: aNumber,
   entriesMax: aNumber,
   log: { name: 'a Log', test: (value) => logLevels.some((level) => aFunction.test(value[level])) },
-  clock: { name: 'a Clock', test: ({ wallMs, now, after }) => [wallMs, now, after].every(aFunction.test) },
+  clock: {
+    name: 'a Clock',
+    test: ({ wallMs, now, after }) => [wallMs, now, after].every(aFunction.test),
+  },
   network: aFunction,
   storage: aFunction,
   identity: aFunction,
   deletionsMax: aNumber,
 }
 
-const channelKinds: Kinds<ChannelOption> = { channel: aChannel, publish: aBoolean, subscribe: aBoolean }
+const channelKinds: Kinds<ChannelOption> = {
+  channel: aChannel,
+  publish: aBoolean,
+  subscribe: aBoolean,
+}
 
 /** Checks the options. Throws `invalid-argument`. */
 export function readOptions(given: NodeOptions): Settings {
   const options = checkedOptions('createNode', given, kinds)
   // A secret that was not found must not open the cluster.
   if (given.clusterKey === null) demand('the option clusterKey of createNode', null, aKey)
-  const { cluster = 'lampfield', name = hostname(), entityId, clusterKey = [], heartbeatMs = 1000, entriesMax = 250_000 } = options
+  const {
+    cluster = 'lampfield',
+    name = hostname(),
+    entityId,
+    clusterKey = [],
+    heartbeatMs = 1000,
+    entriesMax = 250_000,
+  } = options
   for (const [option, value] of Object.entries({ cluster, name })) {
     const fault = nameFault(value, 64)
-    if (fault !== undefined) throw invalid(`the option ${option} is ${JSON.stringify(value)}: ${fault}`)
+    if (fault !== undefined)
+      throw invalid(`the option ${option} is ${JSON.stringify(value)}: ${fault}`)
   }
-  if (!(heartbeatMs >= 100 && heartbeatMs <= 60_000)) throw invalid(`heartbeatMs is ${heartbeatMs}: use 100 to 60000`)
-  if (!(Number.isInteger(entriesMax) && entriesMax > 0)) throw invalid(`entriesMax is ${entriesMax}: use a whole number above 0`)
-  if (![undefined, 'everyone', 'known'].includes(options.admit)) throw invalid(`admit is ${options.admit}: use everyone or known`)
+  if (!(heartbeatMs >= 100 && heartbeatMs <= 60_000))
+    throw invalid(`heartbeatMs is ${heartbeatMs}: use 100 to 60000`)
+  if (!(Number.isInteger(entriesMax) && entriesMax > 0))
+    throw invalid(`entriesMax is ${entriesMax}: use a whole number above 0`)
+  if (![undefined, 'everyone', 'known'].includes(options.admit))
+    throw invalid(`admit is ${options.admit}: use everyone or known`)
   const clusterKeys = [clusterKey].flat().map(readClusterKey)
-  if (clusterKeys.length > keysMax) throw invalid(`there are ${clusterKeys.length} cluster keys: use at most ${keysMax}`)
+  if (clusterKeys.length > keysMax)
+    throw invalid(`there are ${clusterKeys.length} cluster keys: use at most ${keysMax}`)
   return {
     clock: systemClock,
     identity: createIdentity,
@@ -177,13 +228,16 @@ export function readOptions(given: NodeOptions): Settings {
 }
 
 function readClusterKey(key: Uint8Array | string): Uint8Array {
-  if (typeof key !== 'string' && key.length !== 32) throw invalid(`a cluster key has 32 bytes, and this one has ${key.length}`)
+  if (typeof key !== 'string' && key.length !== 32)
+    throw invalid(`a cluster key has 32 bytes, and this one has ${key.length}`)
   if (typeof key !== 'string') return key
   // A file or a variable can end with a line feed.
   const digits = key.trim()
   if (/^[0-9a-f]{64}$/i.test(digits)) return Buffer.from(digits, 'hex')
   const seen = digits.length === 64 ? 'other characters' : `${digits.length} characters`
-  throw invalid(`a cluster key that is a string has 64 hexadecimal digits, and this one has ${seen}`)
+  throw invalid(
+    `a cluster key that is a string has 64 hexadecimal digits, and this one has ${seen}`,
+  )
 }
 
 function readChannels(options: NodeOptions): Map<string, OpenChannel> {
@@ -192,14 +246,31 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
   for (const option of channels) {
     const role = isChannelOption(option) ? option : { channel: option }
     demand('an item of the option channels', role.channel, aChannel)
-    const { channel: reference, publish = true, subscribe = true } = checkedOptions('an item of channels', role, channelKinds)
+    const {
+      channel: reference,
+      publish = true,
+      subscribe = true,
+    } = checkedOptions('an item of channels', role, channelKinds)
     const channel = typeof reference === 'string' ? builtIn(reference, latestDevices) : reference
     if (open.has(channel.name)) throw invalid(`the channel ${channel.name} is given twice`)
-    if (typeof reference !== 'string' && channel.persistent !== undefined && dataDirectory === undefined && storage === undefined)
-      process.emitWarning(`the channel ${channel.name} is persistent, but nothing is kept: give createNode a dataDirectory`)
-    open.set(channel.name, { channel, publish, subscribe, rule: channel.rule ?? demandReducer(channel, '').name })
+    if (
+      typeof reference !== 'string' &&
+      channel.persistent !== undefined &&
+      dataDirectory === undefined &&
+      storage === undefined
+    )
+      process.emitWarning(
+        `the channel ${channel.name} is persistent, but nothing is kept: give createNode a dataDirectory`,
+      )
+    open.set(channel.name, {
+      channel,
+      publish,
+      subscribe,
+      rule: channel.rule ?? demandReducer(channel, '').name,
+    })
   }
-  if (open.size > channelsMax) throw invalid(`there are ${open.size} channels: use at most ${channelsMax}`)
+  if (open.size > channelsMax)
+    throw invalid(`there are ${open.size} channels: use at most ${channelsMax}`)
   return open
 }
 
@@ -210,5 +281,7 @@ function builtIn(name: string, latestDevices: readonly string[]): AnyChannel {
   if (name === 'device_state') return deviceStateChannel(latestDevices)
   if (name === 'mwi') return mwiChannel
   if (name === 'shared_db') return databaseChannel
-  throw invalid(`"${name}" is not a built-in channel: use device_state, mwi, shared_db or a definition from defineChannel`)
+  throw invalid(
+    `"${name}" is not a built-in channel: use device_state, mwi, shared_db or a definition from defineChannel`,
+  )
 }

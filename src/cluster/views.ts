@@ -13,7 +13,10 @@ export interface MemberView {
   readonly status: MemberStatus
   /** Whether it stands by: see `Node.standBy`. */
   readonly standby: boolean
-  /** Whether this node has a direct connection to it. A member without one is reached through relays. */
+  /**
+   * Whether this node has a direct connection to it. A member without one is reached through
+   * relays.
+   */
   readonly connected: boolean
   readonly addresses: readonly string[]
   readonly channels: readonly ChannelRole[]
@@ -23,7 +26,10 @@ export interface MemberView {
   readonly statusForMs: number
   /** Milliseconds since its last message. */
   readonly heardAgoMs: number
-  /** The last measured time of a sync request and its response. Undefined without a direct connection. */
+  /**
+   * The last measured time of a sync request and its response. Undefined without a direct
+   * connection.
+   */
   readonly roundTripMs: number | undefined
   /** `far`: it is across a WAN link. */
   readonly distance: 'near' | 'far'
@@ -53,7 +59,10 @@ export interface ChannelView extends ChannelRole {
 export interface ValueView<Value = unknown> {
   readonly key: string
   readonly value: Value
-  /** When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent if it does not. */
+  /**
+   * When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent
+   * if it does not.
+   */
   readonly expiresAt?: number
 }
 
@@ -64,12 +73,18 @@ export interface EntryView<Value = unknown> {
   /** The name of the server. */
   readonly name: string
   readonly value: Value
-  /** When it was published: milliseconds since 1970 by the server's clock. 0 for a mailbox that was empty when first reported. */
+  /**
+   * When it was published: milliseconds since 1970 by the server's clock. 0 for a mailbox that was
+   * empty when first reported.
+   */
   readonly time: number
   readonly status: MemberStatus
   /** Whether the reducer uses it. */
   readonly counted: boolean
-  /** When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent if it does not. */
+  /**
+   * When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent
+   * if it does not.
+   */
   readonly expiresAt?: number
 }
 
@@ -84,7 +99,10 @@ export interface Explanation {
   readonly rule: string
   /** For a lasting value: the entity that set it. */
   readonly setBy?: EntityId
-  /** When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent if it does not. */
+  /**
+   * When the value expires: milliseconds since 1970 by the clock of the node that answers. Absent
+   * if it does not.
+   */
   readonly expiresAt?: number
 }
 
@@ -99,7 +117,10 @@ export interface CheckedMember {
 
 /** The result of a comparison with all members. */
 export interface CheckReport {
-  /** True when this node has joined, all members agree and there is no alarm. Members that have left, or are reached only through relays, are not compared. */
+  /**
+   * True when this node has joined, all members agree and there is no alarm. Members that have
+   * left, or are reached only through relays, are not compared.
+   */
   readonly agreed: boolean
   readonly members: readonly CheckedMember[]
   readonly alarms: readonly string[]
@@ -111,7 +132,10 @@ export interface TimedMember {
   readonly name: string
   /** The time of a sync request and its response without a change, in milliseconds. */
   readonly questionMs: readonly number[]
-  /** From each change until the member confirmed it, in milliseconds. A change that was not confirmed within two seconds is missing. */
+  /**
+   * From each change until the member confirmed it, in milliseconds. A change that was not
+   * confirmed within two seconds is missing.
+   */
   readonly changeMs: readonly number[]
 }
 
@@ -133,8 +157,8 @@ export interface ChangeEvent<Value = unknown> {
 }
 
 /**
- * A server's own entry for a key changed, whether or not the cluster state changed with it. After a reconnection an entry can be reported
- * again although it is the same.
+ * A server's own entry for a key changed, whether or not the cluster state changed with it. After a
+ * reconnection an entry can be reported again although it is the same.
  */
 export interface EntryEvent<Value = unknown> {
   readonly channel: string
@@ -146,7 +170,10 @@ export interface EntryEvent<Value = unknown> {
   readonly time: number
 }
 
-/** The status of a member changed. The two servers of a standby pair have one entity ID, and each has its own events. */
+/**
+ * The status of a member changed. The two servers of a standby pair have one entity ID, and each
+ * has its own events.
+ */
 export interface MemberEvent {
   readonly entity: EntityId
   readonly name: string

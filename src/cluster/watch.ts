@@ -1,6 +1,6 @@
 /**
- * Changes for `for await`. A reader that is slower than the changes gets the last value of each key, so that the waiting changes never
- * take more memory than the keys.
+ * Changes for `for await`. A reader that is slower than the changes gets the last value of each
+ * key, so that the waiting changes never take more memory than the keys.
  */
 import type { ChangeEvent } from './views.ts'
 
@@ -28,8 +28,14 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
     const reader = this.#readers.shift()
     if (reader !== undefined) reader({ done: false, value: { ...change, skipped: 0 } })
     // The reader never saw the key, and it is gone again.
-    else if (known !== undefined && known.before === undefined && change.after === undefined) this.#waiting.delete(change.key)
-    else this.#waiting.set(change.key, { ...change, before: (known ?? change).before, skipped: (known?.skipped ?? -1) + 1 })
+    else if (known !== undefined && known.before === undefined && change.after === undefined)
+      this.#waiting.delete(change.key)
+    else
+      this.#waiting.set(change.key, {
+        ...change,
+        before: (known ?? change).before,
+        skipped: (known?.skipped ?? -1) + 1,
+      })
   }
 
   next(): Promise<IteratorResult<WatchedChange<Value>, undefined>> {

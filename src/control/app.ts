@@ -26,11 +26,16 @@ import type { Problem } from './schemas.ts'
 import { serverRoutes } from './server-routes.ts'
 import { whereRoutes } from './where.ts'
 
-/** Every request but an import is small: a name has at most 512 bytes, and each of them can be written as `%xx`. */
+/**
+ * Every request but an import is small: a name has at most 512 bytes, and each of them can be
+ * written as `%xx`.
+ */
 export const requestMaxBytes = 16 * 1024
 const nameMaxCharacters = 3 * 512
 
-/** The build puts the page here. The path is the same from `src/control` and from `dist/control`. */
+/**
+ * The build puts the page here. The path is the same from `src/control` and from `dist/control`.
+ */
 const pageDirectory = join(import.meta.dirname, '../../dist/control/page')
 const pageFiles = {
   '/': ['index.html', 'text/html; charset=utf-8'],
@@ -38,19 +43,29 @@ const pageFiles = {
   '/page/main.css': ['main.css', 'text/css; charset=utf-8'],
   '/page/icon.svg': ['icon.svg', 'image/svg+xml'],
 } as const
-/** The page uses only the node's own files, and names of devices cannot become markup or scripts. */
+/**
+ * The page uses only the node's own files, and names of devices cannot become markup or scripts.
+ */
 const pagePolicy =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
   "frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
 export const problemType = 'application/problem+json'
 
-/** Asterisk's function CURL returns the body whatever the status is. So these routes answer an error with an empty one, unless JSON is asked for. */
-export const isFromDialplan = ({ url = '', headers }: Pick<IncomingMessage, 'url' | 'headers'>): boolean =>
+/**
+ * Asterisk's function CURL returns the body whatever the status is. So these routes answer an error
+ * with an empty one, unless JSON is asked for.
+ */
+export const isFromDialplan = ({
+  url = '',
+  headers,
+}: Pick<IncomingMessage, 'url' | 'headers'>): boolean =>
   /^\/(where|db)([/?]|$)/.test(url) && headers.accept?.includes('json') !== true
 
 /** The status of each error of the library, and of those that only HTTP has. */
-const statusOf: Readonly<Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-found' | 'internal', number>> = {
+const statusOf: Readonly<
+  Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-found' | 'internal', number>
+> = {
   'invalid-argument': 400,
   unauthorized: 401,
   forbidden: 403,
@@ -69,11 +84,18 @@ const statusOf: Readonly<Record<ErrorCode | 'unauthorized' | 'forbidden' | 'not-
   'not-kept': 507,
 }
 
-export function problem(code: keyof typeof statusOf, detail: string, status: number = statusOf[code]): Problem {
+export function problem(
+  code: keyof typeof statusOf,
+  detail: string,
+  status: number = statusOf[code],
+): Problem {
   return { type: 'about:blank', title: STATUS_CODES[status] ?? 'Error', status, detail, code }
 }
 
-/** All routes with what they have in common: parameters, headers, errors, and their description. It listens nowhere by itself. */
+/**
+ * All routes with what they have in common: parameters, headers, errors, and their description. It
+ * listens nowhere by itself.
+ */
 export async function createApp(sources: Sources, log: Log): Promise<App> {
   const { version } = sources.program
   const app: App = fastify({
@@ -92,12 +114,17 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
       // Loopback addresses need no token.
       security: [{}, { token: [] }],
     },
-    transform: ({ schema, url, route }) => ({ schema: describedInput(schema, String(route.method)), url: url.replace('*', ':name') }),
+    transform: ({ schema, url, route }) => ({
+      schema: describedInput(schema, String(route.method)),
+      url: url.replace('*', ':name'),
+    }),
   })
   app.setSerializerCompiler(() => JSON.stringify)
   // As in Asterisk, parameters can be in the query or in the body.
-  app.addContentTypeParser('application/x-www-form-urlencoded', { parseAs: 'string' }, async (_request: unknown, body: string) =>
-    Object.fromEntries(new URLSearchParams(body)),
+  app.addContentTypeParser(
+    'application/x-www-form-urlencoded',
+    { parseAs: 'string' },
+    async (_request: unknown, body: string) => Object.fromEntries(new URLSearchParams(body)),
   )
   app.addHook('preValidation', async (request) => {
     request.query = { ...(request.body as object | undefined), ...(request.query as object) }
@@ -115,7 +142,8 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   app.setErrorHandler<FastifyError>((error, request, reply) => {
     const { method, url } = request
     const found = problemOf(error)
-    if (found.code === 'internal') log.error(`${method} ${url} failed: ${error.message}`, { stack: error.stack })
+    if (found.code === 'internal')
+      log.error(`${method} ${url} failed: ${error.message}`, { stack: error.stack })
     reply.code(found.status)
     return isFromDialplan(request) ? reply.send() : reply.type(problemType).send(found)
   })
@@ -138,7 +166,9 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   })
   for (const [path, [file, type]] of Object.entries(pageFiles)) {
     app.get(path, { schema: { hide: true } }, async (_request, reply) => {
-      reply.type(type).headers({ 'content-security-policy': pagePolicy, 'referrer-policy': 'no-referrer' })
+      reply
+        .type(type)
+        .headers({ 'content-security-policy': pagePolicy, 'referrer-policy': 'no-referrer' })
       return readFile(join(pageDirectory, file))
     })
   }
@@ -146,10 +176,18 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   return app
 }
 
-/** OpenAPI needs a name for the end of a path, and requires no parameter that has a default or can be in the body. */
+/**
+ * OpenAPI needs a name for the end of a path, and requires no parameter that has a default or can
+ * be in the body.
+ */
 function describedInput(schema: FastifySchema, method: string): FastifySchema {
-  const { params, querystring } = schema as { readonly params?: TObject; readonly querystring?: TObject }
-  const required = querystring?.required?.filter((name) => !('default' in querystring.properties[name]!))
+  const { params, querystring } = schema as {
+    readonly params?: TObject
+    readonly querystring?: TObject
+  }
+  const required = querystring?.required?.filter(
+    (name) => !('default' in querystring.properties[name]!),
+  )
   const takesBody = querystring !== undefined && /PUT|POST/.test(method)
   return {
     ...schema,
@@ -165,7 +203,8 @@ function describedInput(schema: FastifySchema, method: string): FastifySchema {
 function problemOf(error: FastifyError | LampfieldError): Problem {
   if (error instanceof LampfieldError) return problem(error.code, error.message)
   const { statusCode = 500, validation, message } = error
-  if (statusCode >= 500) return problem('internal', 'the node failed to answer: its log has the reason')
+  if (statusCode >= 500)
+    return problem('internal', 'the node failed to answer: its log has the reason')
   const allowed = validation?.[0]?.params['allowedValues'] as readonly string[] | undefined
   const detail = allowed === undefined ? message : `${message}: ${allowed.join(', ')}`
   return problem(statusCode === 404 ? 'not-found' : 'invalid-argument', detail, statusCode)

@@ -39,14 +39,20 @@ import type {
 /** All routes but the health checks, the metrics and the page begin with it. */
 export const apiRoot = '/api/v1'
 
-/** Grows when an older command would misread an answer. Every answer has it in the header `lampfield-api`. */
+/**
+ * Grows when an older command would misread an answer. Every answer has it in the header
+ * `lampfield-api`.
+ */
 export const apiVersion = '2'
 
 /** A local node answers within milliseconds. */
 const answerMaxMs = 5000
 /** The node asks the other members for a check, and waits up to a minute for a far one. */
 const checkMaxMs = 65_000
-/** The node waits two seconds for each change of a round trip, and as long for the question before it. */
+/**
+ * The node waits two seconds for each change of a round trip, and as long for the question before
+ * it.
+ */
 const changeMaxMs = 5000
 /** An import or the deletion of a family takes seconds, and can wait for another one. */
 const bulkMaxMs = 600_000
@@ -56,14 +62,19 @@ const lengthLimits = `a name has at most ${nameMaxBytes} bytes, and a value at m
 /** Between two attempts to connect with a node that has stopped. */
 const retryMs = 1000
 
-/** The shortest limit of an operating system (macOS). Node.js cuts longer paths without an error. */
+/**
+ * The shortest limit of an operating system (macOS). Node.js cuts longer paths without an error.
+ */
 const socketPathMaxBytes = 103
 
 /** The unix socket of the node that runs with this data directory. */
 export function socketPath(dataDirectory: string): string {
   const path = join(dataDirectory, 'control.sock')
   if (Buffer.byteLength(path) <= socketPathMaxBytes) return path
-  throw new LampfieldError('data-directory-unusable', `the path ${dataDirectory} is too long for a unix socket: use at most 90 bytes`)
+  throw new LampfieldError(
+    'data-directory-unusable',
+    `the path ${dataDirectory} is too long for a unix socket: use at most 90 bytes`,
+  )
 }
 
 export interface EventRequest {
@@ -90,7 +101,10 @@ interface Question {
   readonly waitMs?: number
 }
 
-/** Asks a running node. Every method rejects with a `LampfieldError`, with `not-running` if no node answers. */
+/**
+ * Asks a running node. Every method rejects with a `LampfieldError`, with `not-running` if no node
+ * answers.
+ */
 export class ControlClient {
   /** Without `remote` it is the node on this machine that runs with the data directory. */
   constructor(
@@ -111,32 +125,54 @@ export class ControlClient {
 
   logLevel = (): Promise<LogLevelView> => this.#ask('/logLevel')
   /** Lasts until the node is restarted or reads its configuration again. */
-  setLogLevel = (level: LogLevel): Promise<void> => this.#ask('/logLevel', { method: 'PUT', query: { level } })
+  setLogLevel = (level: LogLevel): Promise<void> =>
+    this.#ask('/logLevel', { method: 'PUT', query: { level } })
 
   /** The servers where a device can be reached now, the best one first. */
   where = (device: string): Promise<Place[]> => this.#ask(`/where/${encodeURIComponent(device)}`)
 
   /** What a server reports, or what it reported last if it is dead. By its name or entity ID. */
-  entries = (server: string, pattern?: string): Promise<EntryView[]> => this.#ask('/entries', { query: { server, pattern } })
-  /** Drops a server that is dead or has left from the lists of all nodes. False if there is none of this name. */
-  forget = (server: string): Promise<boolean> => this.#remove(`/members/${encodeURIComponent(server)}`)
+  entries = (server: string, pattern?: string): Promise<EntryView[]> =>
+    this.#ask('/entries', { query: { server, pattern } })
+  /**
+   * Drops a server that is dead or has left from the lists of all nodes. False if there is none of
+   * this name.
+   */
+  forget = (server: string): Promise<boolean> =>
+    this.#remove(`/members/${encodeURIComponent(server)}`)
 
-  /** Changes a device of its own so many times, and measures how long each change takes to every connected member. */
+  /**
+   * Changes a device of its own so many times, and measures how long each change takes to every
+   * connected member.
+   */
   roundTrips = (changes: number): Promise<RoundTrips> =>
-    this.#ask('/roundTrips', { method: 'POST', query: { changes }, waitMs: checkMaxMs + changes * changeMaxMs })
+    this.#ask('/roundTrips', {
+      method: 'POST',
+      query: { changes },
+      waitMs: checkMaxMs + changes * changeMaxMs,
+    })
 
-  explain = (channel: string, key: string): Promise<Explanation> => this.#ask(`/explain/${encodeURIComponent(key)}`, { query: { channel } })
+  explain = (channel: string, key: string): Promise<Explanation> =>
+    this.#ask(`/explain/${encodeURIComponent(key)}`, { query: { channel } })
 
   /** What the servers reported for the key since a time. Default: all that the node still knows. */
   history = (channel: string, key: string, since?: Date): Promise<History> =>
-    this.#ask(`/history/${encodeURIComponent(key)}`, { query: { channel, since: since?.toISOString() } })
+    this.#ask(`/history/${encodeURIComponent(key)}`, {
+      query: { channel, since: since?.toISOString() },
+    })
 
-  deviceStates = (pattern?: string): Promise<DeviceState[]> => this.#ask('/deviceStates', { query: { pattern } })
-  deviceState = (name: string): Promise<DeviceState> => this.#ask(`/deviceStates/${encodeURIComponent(name)}`)
+  deviceStates = (pattern?: string): Promise<DeviceState[]> =>
+    this.#ask('/deviceStates', { query: { pattern } })
+  deviceState = (name: string): Promise<DeviceState> =>
+    this.#ask(`/deviceStates/${encodeURIComponent(name)}`)
   setDeviceState = (name: string, deviceState: State, ttlMs?: number): Promise<void> =>
-    this.#ask(`/deviceStates/${encodeURIComponent(name)}`, { method: 'PUT', query: { deviceState, ttlMs } })
+    this.#ask(`/deviceStates/${encodeURIComponent(name)}`, {
+      method: 'PUT',
+      query: { deviceState, ttlMs },
+    })
   /** False if this server had not set the device. */
-  unsetDeviceState = (name: string): Promise<boolean> => this.#remove(`/deviceStates/${encodeURIComponent(name)}`)
+  unsetDeviceState = (name: string): Promise<boolean> =>
+    this.#remove(`/deviceStates/${encodeURIComponent(name)}`)
 
   values = (family?: string): Promise<DatabaseValue[]> => this.#ask('/db', { query: { family } })
   /** Undefined if there is no such key. */
@@ -147,8 +183,10 @@ export class ControlClient {
   /** False if there was no such key. */
   deleteValue = (key: string): Promise<boolean> => this.#remove(`/db/${encodeURIComponent(key)}`)
   /** Writes nothing if the node refuses one of the values. Resolves with the last progress. */
-  importValues = (values: readonly DatabaseValue[], onProgress?: (progress: Progress) => void): Promise<Progress> =>
-    this.#bulk({ method: 'POST', body: { values } }, onProgress)
+  importValues = (
+    values: readonly DatabaseValue[],
+    onProgress?: (progress: Progress) => void,
+  ): Promise<Progress> => this.#bulk({ method: 'POST', body: { values } }, onProgress)
   deleteValues = (family: string, onProgress?: (progress: Progress) => void): Promise<Progress> =>
     this.#bulk({ method: 'DELETE', query: { family } }, onProgress)
 
@@ -157,23 +195,32 @@ export class ControlClient {
   mailbox = (name: string): Promise<Mailbox | undefined> =>
     this.#ask<Mailbox>(`/mailboxes/${encodeURIComponent(name)}`).catch(ifNotFound(undefined))
   setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>
-    this.#ask(`/mailboxes/${encodeURIComponent(name)}`, { method: 'PUT', query: { newMessages, oldMessages } })
+    this.#ask(`/mailboxes/${encodeURIComponent(name)}`, {
+      method: 'PUT',
+      query: { newMessages, oldMessages },
+    })
   /** Deletes a mailbox on all servers. False if no server had set it. */
-  unsetMailbox = (name: string): Promise<boolean> => this.#remove(`/mailboxes/${encodeURIComponent(name)}`)
+  unsetMailbox = (name: string): Promise<boolean> =>
+    this.#remove(`/mailboxes/${encodeURIComponent(name)}`)
 
   /**
-   * Subscribes. When the promise resolves, no later event is missed. The events finish after `end` when the node stops, finish at once
-   * when the signal is aborted, and throw if the connection breaks.
+   * Subscribes. When the promise resolves, no later event is missed. The events finish after `end`
+   * when the node stops, finish at once when the signal is aborted, and throw if the connection
+   * breaks.
    */
   async events(wanted: EventRequest = {}): Promise<AsyncIterable<ReadEvent>> {
     return this.#openEvents(wanted)
   }
 
   /**
-   * The same, but without an end: it connects again after a restart of the node. `onConnection` hears of each interruption and of its end. The
-   * event `reset` follows if events were lost. Throws if the first connection fails, or if the node refuses one.
+   * The same, but without an end: it connects again after a restart of the node. `onConnection`
+   * hears of each interruption and of its end. The event `reset` follows if events were lost.
+   * Throws if the first connection fails, or if the node refuses one.
    */
-  async *follow(wanted: EventRequest, onConnection: (isConnected: boolean) => void): AsyncGenerator<ReadEvent> {
+  async *follow(
+    wanted: EventRequest,
+    onConnection: (isConnected: boolean) => void,
+  ): AsyncGenerator<ReadEvent> {
     let lastEventId: string | undefined
     let hasBeenConnected = false
     for (let isConnected = true; ; await setTimeout(retryMs)) {
@@ -183,7 +230,9 @@ export class ControlClient {
         hasBeenConnected = true
         yield* events
       } catch (error) {
-        const isAway = error instanceof LampfieldError && (error.code === 'not-running' || error.code === 'peer-unreachable')
+        const isAway =
+          error instanceof LampfieldError &&
+          (error.code === 'not-running' || error.code === 'peer-unreachable')
         if (!hasBeenConnected || !isAway) throw error
       }
       if (wanted.signal?.aborted === true) return
@@ -196,9 +245,16 @@ export class ControlClient {
     lastEventId?: string,
     onId = (_id: string): void => {},
   ): Promise<AsyncIterable<ReadEvent>> {
-    const query = { pattern, channel, types: types?.join(','), snapshot: snapshot === true ? 'true' : undefined, lastEventId }
+    const query = {
+      pattern,
+      channel,
+      types: types?.join(','),
+      snapshot: snapshot === true ? 'true' : undefined,
+      lastEventId,
+    }
     const response = await this.#open('/events', { query }, signal)
-    if (response.statusCode !== 200) throw problemError(JSON.parse(await readAll(response)) as Problem)
+    if (response.statusCode !== 200)
+      throw problemError(JSON.parse(await readAll(response)) as Problem)
     return readEvents(response, signal, onId)
   }
 
@@ -217,7 +273,10 @@ export class ControlClient {
     }
     if (last !== undefined && 'detail' in last) throw problemError(last)
     if (last !== undefined && last.done === last.total) return last
-    throw new LampfieldError('not-running', 'the node stopped answering, and may have changed only some of the values: repeat the command')
+    throw new LampfieldError(
+      'not-running',
+      'the node stopped answering, and may have changed only some of the values: repeat the command',
+    )
   }
 
   #remove(path: string): Promise<boolean> {
@@ -225,7 +284,11 @@ export class ControlClient {
   }
 
   async #ask<Answer>(path: string, question: Question = {}): Promise<Answer> {
-    const response = await this.#open(path, question, AbortSignal.timeout(question.waitMs ?? answerMaxMs))
+    const response = await this.#open(
+      path,
+      question,
+      AbortSignal.timeout(question.waitMs ?? answerMaxMs),
+    )
     const text = await readAll(response).catch((error: NodeJS.ErrnoException) => {
       throw this.#unreachable(error)
     })
@@ -234,23 +297,36 @@ export class ControlClient {
     return answer as Answer
   }
 
-  #open(path: string, { method = 'GET', query = {}, body }: Question, signal: AbortSignal | undefined): Promise<IncomingMessage> {
+  #open(
+    path: string,
+    { method = 'GET', query = {}, body }: Question,
+    signal: AbortSignal | undefined,
+  ): Promise<IncomingMessage> {
     const search = new URLSearchParams()
-    for (const [name, value] of Object.entries(query)) if (value !== undefined) search.set(name, String(value))
+    for (const [name, value] of Object.entries(query))
+      if (value !== undefined) search.set(name, String(value))
     const target = `${apiRoot}${path}?${search.toString()}`
     const { dataDirectory, remote } = this
     return new Promise((resolve, reject) => {
       const outgoing =
         remote === undefined
-          ? request({ method, path: target, socketPath: socketPath(dataDirectory), agent: false, signal })
+          ? request({
+              method,
+              path: target,
+              socketPath: socketPath(dataDirectory),
+              agent: false,
+              signal,
+            })
           : requestRemote(remote, target, { method, agent: false, signal })
       outgoing.on('error', (error) => reject(this.#unreachable(error)))
       outgoing.on('response', (response) => {
         const { statusCode, headers } = response
-        // A server without a token refuses some requests before it looks at their path, and says why.
+        // A server without a token refuses some requests before it looks at their path, and says
+        // why.
         const isAnswer =
           headers['lampfield-api'] === apiVersion ||
-          (statusCode === 403 && headers['content-type']?.startsWith('application/problem') === true)
+          (statusCode === 403 &&
+            headers['content-type']?.startsWith('application/problem') === true)
         if (isAnswer) return resolve(response)
         response.destroy()
         reject(this.#misfit(response))
@@ -263,9 +339,13 @@ export class ControlClient {
   /** An answer that does not come from the routes of this version. */
   #misfit({ statusCode, statusMessage, headers }: IncomingMessage): LampfieldError {
     if (headers['lampfield-api'] !== undefined) return otherVersion(headers)
-    if (statusCode === 414 || statusCode === 431) return invalid(`the request is too long for the node: ${lengthLimits}`)
+    if (statusCode === 414 || statusCode === 431)
+      return invalid(`the request is too long for the node: ${lengthLimits}`)
     if (this.remote !== undefined) return refusal(this.remote, statusCode)
-    return new LampfieldError('peer-unreachable', `the node in ${this.dataDirectory} answers with HTTP ${statusCode} (${statusMessage})`)
+    return new LampfieldError(
+      'peer-unreachable',
+      `the node in ${this.dataDirectory} answers with HTTP ${statusCode} (${statusMessage})`,
+    )
   }
 
   #unreachable(cause: NodeJS.ErrnoException): LampfieldError {
@@ -273,9 +353,13 @@ export class ControlClient {
     const [directory, code = ''] = [this.dataDirectory, cause.code]
     // No directory, no socket, or only the socket of a process that was killed.
     if (['ENOENT', 'ENOTDIR', 'ECONNREFUSED', 'ENOTSOCK'].includes(code)) {
-      return new LampfieldError('not-running', `no node runs with data directory ${directory}: start one with \`lampfield start\``, {
-        cause,
-      })
+      return new LampfieldError(
+        'not-running',
+        `no node runs with data directory ${directory}: start one with \`lampfield start\``,
+        {
+          cause,
+        },
+      )
     }
     if (code === 'EACCES' || code === 'EPERM') {
       return new LampfieldError(
@@ -295,8 +379,12 @@ function otherVersion(headers: IncomingHttpHeaders): LampfieldError {
   return new LampfieldError('peer-unreachable', reason)
 }
 
-/** The server's problem again as an error. Codes that only HTTP has (`not-found`) are kept: they are for `ifNotFound` and for people. */
-const problemError = ({ code, detail }: Problem): LampfieldError => new LampfieldError(code as ErrorCode, detail)
+/**
+ * The server's problem again as an error. Codes that only HTTP has (`not-found`) are kept: they are
+ * for `ifNotFound` and for people.
+ */
+const problemError = ({ code, detail }: Problem): LampfieldError =>
+  new LampfieldError(code as ErrorCode, detail)
 
 const ifNotFound =
   <Answer>(answer: Answer) =>
@@ -332,7 +420,11 @@ async function* readEvents(
     cause = error
   }
   if (signal?.aborted === true) return
-  throw new LampfieldError('peer-unreachable', 'the event stream broke: the node died, or this reader was too slow', { cause })
+  throw new LampfieldError(
+    'peer-unreachable',
+    'the event stream broke: the node died, or this reader was too slow',
+    { cause },
+  )
 }
 
 async function readAll(response: IncomingMessage): Promise<string> {

@@ -1,7 +1,13 @@
-/** Who is connected with whom. A node knows only its own connections, so each daemon publishes them as a fact, for the map on the page. */
+/**
+ * Who is connected with whom. A node knows only its own connections, so each daemon publishes them
+ * as a fact, for the map on the page.
+ */
 import type { MemberView } from '../cluster/views.ts'
 
-/** A map of more servers would be unreadable. They publish no connections, since each new one would be a message to all. */
+/**
+ * A map of more servers would be unreadable. They publish no connections, since each new one would
+ * be a message to all.
+ */
 export const mapServersMax = 9
 
 /** The end of a peer ID tells it from the others of a small cluster. */
@@ -14,11 +20,16 @@ export function connectionsFact(members: readonly MemberView[]): { readonly conn
   return { connections: others.flatMap((other) => (other.connected ? tagOf(other) : [])).join() }
 }
 
-/** The peer IDs of the members with which this one is connected. One end of a connection is enough to report it, unless the other denies it. */
+/**
+ * The peer IDs of the members with which this one is connected. One end of a connection is enough
+ * to report it, unless the other denies it.
+ */
 export function connectionsOf(member: MemberView, members: readonly MemberView[]): string[] {
   const reports = (from: MemberView, to: MemberView): boolean | undefined => {
     if (from.status === 'dead' || from.status === 'left') return false
-    return from.status === 'self' ? to.connected : from.facts['connections']?.split(',').includes(tagOf(to))
+    return from.status === 'self'
+      ? to.connected
+      : from.facts['connections']?.split(',').includes(tagOf(to))
   }
   return members.flatMap((other) => {
     const ends = other === member ? [] : [reports(member, other), reports(other, member)]

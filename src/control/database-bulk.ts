@@ -8,26 +8,49 @@ import { invalid, LampfieldError } from '../model/error.ts'
 import { ttlMaxMs } from '../model/registers.ts'
 import type { DatabaseValue, Progress } from './schemas.ts'
 
-/** As many values as a cluster has entries by default. As JSON, a value takes up to five lines, and some 50 bytes more than in CSV. */
-export const importLimits = { values: 250_000, megabytes: 50, lines: 1_500_000, requestBytes: 64e6 } as const
+/**
+ * As many values as a cluster has entries by default. As JSON, a value takes up to five lines, and
+ * some 50 bytes more than in CSV.
+ */
+export const importLimits = {
+  values: 250_000,
+  megabytes: 50,
+  lines: 1_500_000,
+  requestBytes: 64e6,
+} as const
 
-/** The values of a step share one write to the disk. Lamps and heartbeats have their turn between two steps. */
+/**
+ * The values of a step share one write to the disk. Lamps and heartbeats have their turn between
+ * two steps.
+ */
 const valuesPerStep = 500
 
 export type Report = (progress: Progress) => void
 
-/** A family such as `desk` or `AMPUSER/100` has the keys below it, and the key of its own name. Without a family: all keys. */
+/**
+ * A family such as `desk` or `AMPUSER/100` has the keys below it, and the key of its own name.
+ * Without a family: all keys.
+ */
 export const isInFamily = (key: string, family: string | undefined): boolean =>
   family === undefined || `${key}/`.startsWith(`${family.replaceAll(/^\/|\/$/g, '')}/`)
 
 /** States why a node would refuse to import a value, or returns undefined. */
 export function importFault({ key, value, expiresAt = 0 }: DatabaseValue): string | undefined {
   const isTooLate = expiresAt - Date.now() > ttlMaxMs
-  const expiryFault = isTooLate ? 'a value expires within 24 days: give an earlier time, or none' : undefined
-  return keyFaultOf(databaseChannel, key)?.replace('a name', 'a key') ?? databaseTextFault(value) ?? expiryFault
+  const expiryFault = isTooLate
+    ? 'a value expires within 24 days: give an earlier time, or none'
+    : undefined
+  return (
+    keyFaultOf(databaseChannel, key)?.replace('a name', 'a key') ??
+    databaseTextFault(value) ??
+    expiryFault
+  )
 }
 
-/** Runs one import or deletion at a time, so that each is checked against what the last one left. Nothing has changed before the first report. */
+/**
+ * Runs one import or deletion at a time, so that each is checked against what the last one left.
+ * Nothing has changed before the first report.
+ */
 export class BulkWriter {
   #last: Promise<unknown> = Promise.resolve()
 
@@ -40,15 +63,26 @@ export class BulkWriter {
   import(values: readonly DatabaseValue[], report: Report): Promise<void> {
     return this.#inTurn(async () => {
       const refused = values.findIndex((value) => importFault(value) !== undefined)
-      if (refused >= 0) throw invalid(`nothing was imported, because of value ${refused + 1}: ${importFault(values[refused]!)}`)
+      if (refused >= 0)
+        throw invalid(
+          `nothing was imported, because of value ${refused + 1}: ${importFault(values[refused]!)}`,
+        )
       const allowed = values.filter(({ key }) => !key.startsWith(forwardings))
       const current = allowed.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
       this.#demandRoom(current)
-      const skipped = { expired: allowed.length - current.length, forwardings: values.length - allowed.length }
+      const skipped = {
+        expired: allowed.length - current.length,
+        forwardings: values.length - allowed.length,
+      }
       await changeAll(
         current,
         ({ key, value, expiresAt }) =>
-          this.node.set(databaseChannel, key, value, expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) }),
+          this.node.set(
+            databaseChannel,
+            key,
+            value,
+            expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) },
+          ),
         (done) => report({ done, total: current.length, ...skipped }),
       )
     })
@@ -87,7 +121,10 @@ export class BulkWriter {
   }
 }
 
-/** A full disk does not stop it, because the node has such values in memory and writes them later. Its error follows the last step. */
+/**
+ * A full disk does not stop it, because the node has such values in memory and writes them later.
+ * Its error follows the last step.
+ */
 async function changeAll(
   values: readonly DatabaseValue[],
   change: (value: DatabaseValue) => Promise<unknown>,
@@ -100,8 +137,15 @@ async function changeAll(
     for (const result of await Promise.allSettled(step.map(change))) {
       if (result.status === 'fulfilled') continue
       const { code, message } = result.reason as LampfieldError
-      if (code !== 'not-kept') throw new LampfieldError(code, `only some of the values were changed, so repeat the command: ${message}`)
-      notKept ??= new LampfieldError(code, `all values were changed, but not on the disk of this server: ${message}`)
+      if (code !== 'not-kept')
+        throw new LampfieldError(
+          code,
+          `only some of the values were changed, so repeat the command: ${message}`,
+        )
+      notKept ??= new LampfieldError(
+        code,
+        `all values were changed, but not on the disk of this server: ${message}`,
+      )
     }
     report((done += step.length))
     await setImmediate()

@@ -1,4 +1,7 @@
-/** How long the changes of each other server take to arrive here, as a histogram for Prometheus. That of prom-client 15 checks and hashes the labels for each change. */
+/**
+ * How long the changes of each other server take to arrive here, as a histogram for Prometheus.
+ * That of prom-client 15 checks and hashes the labels for each change.
+ */
 import type { Node } from '../cluster/node.ts'
 import type { History } from './history.ts'
 
@@ -6,7 +9,10 @@ const name = 'lampfield_change_seconds'
 const help = 'From a change on another server to its arrival here, by the clocks of both.'
 /** The upper ends of the buckets. */
 const boundsMs = [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, Number.POSITIVE_INFINITY]
-/** A server is dead before a change is on its way for so long. What arrives later is a copy of an older value. */
+/**
+ * A server is dead before a change is on its way for so long. What arrives later is a copy of an
+ * older value.
+ */
 const delayMaxMs = 60_000
 
 interface Series {
@@ -28,13 +34,19 @@ export class Delays {
     const backSince = new Map<string, number>()
     node.addEventListener(
       'member',
-      ({ detail: { entity, from, to } }) => void (to === 'alive' && from !== 'suspect' && backSince.set(entity, clock.wallMs())),
+      ({ detail: { entity, from, to } }) =>
+        void (to === 'alive' && from !== 'suspect' && backSince.set(entity, clock.wallMs())),
       { signal },
     )
     node.addEventListener(
       'entry',
       ({ detail: { entity, value, time } }) => {
-        if (value === undefined || entity === node.entity || time < (backSince.get(entity) ?? startedAt)) return
+        if (
+          value === undefined ||
+          entity === node.entity ||
+          time < (backSince.get(entity) ?? startedAt)
+        )
+          return
         const delayMs = clock.wallMs() - time
         if (delayMs <= delayMaxMs) this.#count(entity, Math.max(0, delayMs))
       },
@@ -51,14 +63,19 @@ export class Delays {
         count += counts[index]!
         return `${name}_bucket{le="${Number.isFinite(ms) ? ms / 1000 : '+Inf'}",${labels}} ${count}`
       })
-      return [...buckets, `${name}_sum{${labels}} ${sumMs / 1000}`, `${name}_count{${labels}} ${count}`]
+      return [
+        ...buckets,
+        `${name}_sum{${labels}} ${sumMs / 1000}`,
+        `${name}_count{${labels}} ${count}`,
+      ]
     })
     return [`# HELP ${name} ${help}`, `# TYPE ${name} histogram`, ...lines, ''].join('\n')
   }
 
   #count(entity: string, delayMs: number): void {
     let series = this.#byEntity.get(entity)
-    if (series === undefined) this.#byEntity.set(entity, (series = { counts: boundsMs.map(() => 0), sumMs: 0 }))
+    if (series === undefined)
+      this.#byEntity.set(entity, (series = { counts: boundsMs.map(() => 0), sumMs: 0 }))
     series.counts[boundsMs.findIndex((ms) => delayMs <= ms)]! += 1
     series.sumMs += delayMs
   }

@@ -1,9 +1,17 @@
-/** The latest events of a node, by their numbers. They are stored by columns, because the garbage collector would copy and trace an object for each. */
+/**
+ * The latest events of a node, by their numbers. They are stored by columns, because the garbage
+ * collector would copy and trace an object for each.
+ */
 import type { NodeEvents } from '../cluster/views.ts'
 import type { EventType } from './schemas.ts'
 
 type EventOf<Type extends EventType> = Type extends EventType
-  ? { readonly type: Type; readonly number: number; readonly timeMs: number; readonly detail: NodeEvents[Type] }
+  ? {
+      readonly type: Type
+      readonly number: number
+      readonly timeMs: number
+      readonly detail: NodeEvents[Type]
+    }
   : never
 
 /** An event of the node with its number, which grows by one. */
@@ -40,7 +48,11 @@ export class EventRing {
     this.#add('entry', timeMs, value, channel, key, entity, undefined, time)
   }
 
-  addOther<Type extends 'member' | 'alarm'>(type: Type, detail: NodeEvents[Type], timeMs: number): void {
+  addOther<Type extends 'member' | 'alarm'>(
+    type: Type,
+    detail: NodeEvents[Type],
+    timeMs: number,
+  ): void {
     this.#add(type, timeMs, detail)
   }
 
@@ -49,8 +61,20 @@ export class EventRing {
     const at = (number - 1) % this.capacity
     const [type, timeMs, value] = [this.#types[at]!, this.#timesMs[at]!, this.#values[at]]
     const [channel, key, entity] = [this.#channels[at]!, this.#keys[at]!, this.#entities[at]!]
-    if (type === 'change') return { type, number, timeMs, detail: { channel, key, before: this.#befores[at], after: value, by: entity } }
-    if (type === 'entry') return { type, number, timeMs, detail: { channel, key, entity, value, time: this.#entryTimes[at]! } }
+    if (type === 'change')
+      return {
+        type,
+        number,
+        timeMs,
+        detail: { channel, key, before: this.#befores[at], after: value, by: entity },
+      }
+    if (type === 'entry')
+      return {
+        type,
+        number,
+        timeMs,
+        detail: { channel, key, entity, value, time: this.#entryTimes[at]! },
+      }
     return { type, number, timeMs, detail: value } as KeptEvent
   }
 
@@ -62,7 +86,16 @@ export class EventRing {
     }
   }
 
-  #add(type: EventType, timeMs: number, value: unknown, channel = '', key = '', entity = '', before?: unknown, entryTime = 0): void {
+  #add(
+    type: EventType,
+    timeMs: number,
+    value: unknown,
+    channel = '',
+    key = '',
+    entity = '',
+    before?: unknown,
+    entryTime = 0,
+  ): void {
     const at = this.last % this.capacity
     if (this.last >= this.capacity) this.lostMs = this.#timesMs[at]!
     this.last += 1

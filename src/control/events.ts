@@ -12,11 +12,13 @@ import type { EndEvent, EventType, ResetEvent, SnapshotEvent } from './schemas.t
 /** A few people have a page and a script open. */
 const streamsMax = 64
 /**
- * A browser opens no more than 6 connections to a server, for all its tabs. The tab whose stream ends connects again after a moment, so any
- * number of tabs take turns.
+ * A browser opens no more than 6 connections to a server, for all its tabs. The tab whose stream
+ * ends connects again after a moment, so any number of tabs take turns.
  */
 const streamsOfReaderMax = 4
-/** A stream without events sends a line this often, so that server and proxies keep the connection. */
+/**
+ * A stream without events sends a line this often, so that server and proxies keep the connection.
+ */
 const quietMaxMs = 15_000
 /** Between two parts other work of the process has its turn. */
 const partMax = { events: 1000, keys: 500 }
@@ -30,7 +32,9 @@ export interface StreamRequest {
   readonly snapshot: boolean
   /** The ID of the last event that the reader has seen. The stream continues after it. */
   readonly lastEventId: string | undefined
-  /** Events within this time are sent together. The first one after a quiet time is sent at once. */
+  /**
+   * Events within this time are sent together. The first one after a quiet time is sent at once.
+   */
   readonly gatherMs: number
   /** How many events that happened before are sent first. */
   readonly past: number
@@ -45,8 +49,9 @@ interface Stream extends StreamRequest {
 }
 
 /**
- * Server-sent events. Each stream reads from the history at the speed of its reader. A reader that is so slow, or was away so long, that the
- * history no longer has its next event gets the event `reset` and the cluster state.
+ * Server-sent events. Each stream reads from the history at the speed of its reader. A reader that
+ * is so slow, or was away so long, that the history no longer has its next event gets the event
+ * `reset` and the cluster state.
  */
 export class EventStreams {
   readonly #streams = new Set<Stream>()
@@ -72,10 +77,16 @@ export class EventStreams {
     return [...this.#streams].filter(isWatching).length
   }
 
-  /** The text for a response. Throws if there are too many streams, or if this node does not subscribe to the channel. */
+  /**
+   * The text for a response. Throws if there are too many streams, or if this node does not
+   * subscribe to the channel.
+   */
   open(request: StreamRequest, response: ServerResponse): Readable {
     if (this.#streams.size >= streamsMax)
-      throw new LampfieldError('limit-reached', `${streamsMax} event streams are open: close one of them first`)
+      throw new LampfieldError(
+        'limit-reached',
+        `${streamsMax} event streams are open: close one of them first`,
+      )
     if (request.channel !== undefined) this.node.snapshot(request.channel)
     const stream = { ...request, matches: matcher(request.pattern), isReplaced: false }
     this.#streams.add(stream)
@@ -85,7 +96,9 @@ export class EventStreams {
   }
 
   #endOldestOf(reader: string): void {
-    const [oldest, ...others] = [...this.#streams].filter((stream) => stream.reader === reader && !stream.isReplaced)
+    const [oldest, ...others] = [...this.#streams].filter(
+      (stream) => stream.reader === reader && !stream.isReplaced,
+    )
     if (others.length < streamsOfReaderMax) return
     oldest!.isReplaced = true
     this.history.wake()
@@ -93,10 +106,12 @@ export class EventStreams {
 
   async *#read(stream: Stream): AsyncGenerator<string> {
     const { history, clock } = this
-    let position = stream.lastEventId === undefined ? history.last : this.#numberOf(stream.lastEventId)
+    let position =
+      stream.lastEventId === undefined ? history.last : this.#numberOf(stream.lastEventId)
     let needsState = stream.snapshot && stream.lastEventId === undefined
     let sentMs = clock.now()
-    // A reader that breaks off before it has the cluster state must ask for it again, so it gets no ID yet.
+    // A reader that breaks off before it has the cluster state must ask for it again, so it gets no
+    // ID yet.
     yield `retry: 1000\n${position === undefined || needsState ? '' : this.#idLine(position)}\n`
     const past = history.latest(stream.past, (event) => isWanted(event, stream))
     if (past.length > 0) yield past.map((event) => block(history.view(event))).join('')
@@ -110,7 +125,9 @@ export class EventStreams {
       } else if (events.length > 0) {
         position = events.at(-1)!.number
         const text = events
-          .map((event) => (isWanted(event, stream) ? this.#idLine(event.number) + block(history.view(event)) : ''))
+          .map((event) =>
+            isWanted(event, stream) ? this.#idLine(event.number) + block(history.view(event)) : '',
+          )
           .join('')
         if (text === '' && clock.now() - sentMs < quietMaxMs) continue
         yield text === '' ? `${this.#idLine(position)}\n` : text
@@ -126,19 +143,34 @@ export class EventStreams {
     }
   }
 
-  /** The cluster state after event `position`. Only its last part has an ID, so a reader that breaks off before gets all of it again. */
+  /**
+   * The cluster state after event `position`. Only its last part has an ID, so a reader that breaks
+   * off before gets all of it again.
+   */
   async *#snapshot({ channel, matches }: Stream, position: number): AsyncGenerator<string> {
-    const channels = this.node.channels().filter((view) => view.subscribe && (channel ?? view.channel) === view.channel)
-    const states = channels.map((view) => ({ channel: view.channel, state: this.node.snapshot(view.channel) }))
+    const channels = this.node
+      .channels()
+      .filter((view) => view.subscribe && (channel ?? view.channel) === view.channel)
+    const states = channels.map((view) => ({
+      channel: view.channel,
+      state: this.node.snapshot(view.channel),
+    }))
     for (const { channel, state } of states) {
       const newest = await this.#newestReports(channel)
-      const values = [...state].filter(([key]) => matches(key)).map(([key, value]) => ({ key, value, by: newest.get(key) ?? null }))
+      const values = [...state]
+        .filter(([key]) => matches(key))
+        .map(([key, value]) => ({ key, value, by: newest.get(key) ?? null }))
       for (let from = 0; from === 0 || from < values.length; from += partMax.keys) {
         const more = from + partMax.keys < values.length
         const isLast = !more && channel === states.at(-1)!.channel
         yield (
           (isLast ? this.#idLine(position) : '') +
-            block({ type: 'snapshot', channel, values: values.slice(from, from + partMax.keys), more })
+            block({
+              type: 'snapshot',
+              channel,
+              values: values.slice(from, from + partMax.keys),
+              more,
+            })
         )
       }
     }
@@ -168,8 +200,13 @@ export class EventStreams {
 
 function isWanted({ type, detail }: KeptEvent, { types, channel, matches }: Stream): boolean {
   if (!types.has(type)) return false
-  return type === 'member' || type === 'alarm' || ((channel ?? detail.channel) === detail.channel && matches(detail.key))
+  return (
+    type === 'member' ||
+    type === 'alarm' ||
+    ((channel ?? detail.channel) === detail.channel && matches(detail.key))
+  )
 }
 
-const block = (event: ReturnType<History['view']> | SnapshotEvent | ResetEvent | EndEvent): string =>
-  `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`
+const block = (
+  event: ReturnType<History['view']> | SnapshotEvent | ResetEvent | EndEvent,
+): string => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`

@@ -1,6 +1,6 @@
 /**
- * The latest events of the node, up to a fixed number. Event streams read from here, so a slow or returning reader costs no memory of its
- * own. It also answers why a lamp was red some time ago.
+ * The latest events of the node, up to a fixed number. Event streams read from here, so a slow or
+ * returning reader costs no memory of its own. It also answers why a lamp was red some time ago.
  */
 import type { Clock } from '../cluster/environment.ts'
 import type { NodeEvent } from '../cluster/event-target.ts'
@@ -10,8 +10,8 @@ import { EventRing, type KeptEvent } from './event-ring.ts'
 import type { EventType, History as HistoryView, StreamedEvent } from './schemas.ts'
 
 /**
- * Some 15 MB. A change of a lamp makes two events, so this is the last hour of a cluster in which 28 lamps change each second. Quieter clusters
- * have a longer history.
+ * Some 15 MB. A change of a lamp makes two events, so this is the last hour of a cluster in which
+ * 28 lamps change each second. Quieter clusters have a longer history.
  */
 const keptEvents = 200_000
 
@@ -28,8 +28,15 @@ export class History {
     this.#startedMs = clock.wallMs()
     for (const { entity, name } of node.members()) this.#names.set(entity, name)
     const [events, { signal }] = [this.#events, this.#closing]
-    node.addEventListener('member', ({ detail }) => void this.#names.set(detail.entity, detail.name), { signal })
-    const keep = <Type extends EventType>(type: Type, add: (detail: NodeEvents[Type], timeMs: number) => void): void => {
+    node.addEventListener(
+      'member',
+      ({ detail }) => void this.#names.set(detail.entity, detail.name),
+      { signal },
+    )
+    const keep = <Type extends EventType>(
+      type: Type,
+      add: (detail: NodeEvents[Type], timeMs: number) => void,
+    ): void => {
       const listener = ({ detail }: NodeEvent<NodeEvents[Type]>): void => {
         add(detail, clock.wallMs())
         if (this.#waiting.size > 0) this.wake()
@@ -38,7 +45,8 @@ export class History {
     }
     keep('entry', (detail, timeMs) => events.addEntry(detail, timeMs))
     keep('change', (detail, timeMs) => events.addChange(detail, timeMs))
-    for (const type of ['member', 'alarm'] as const) keep(type, (detail, timeMs) => events.addOther(type, detail, timeMs))
+    for (const type of ['member', 'alarm'] as const)
+      keep(type, (detail, timeMs) => events.addOther(type, detail, timeMs))
   }
 
   /** The number of the latest event. */
@@ -56,17 +64,26 @@ export class History {
     this.wake()
   }
 
-  /** At most `count` events that follow a number. Undefined if some of them are no longer known, or if the number was never given. */
+  /**
+   * At most `count` events that follow a number. Undefined if some of them are no longer known, or
+   * if the number was never given.
+   */
   after(number: number, count: number): KeptEvent[] | undefined {
     const { first, last } = this.#events
     if (number + 1 < first || number > last) return undefined
-    return Array.from({ length: Math.min(count, last - number) }, (_, index) => this.#events.get(number + 1 + index))
+    return Array.from({ length: Math.min(count, last - number) }, (_, index) =>
+      this.#events.get(number + 1 + index),
+    )
   }
 
   /** The last `count` events that are wanted, the oldest first. */
   latest(count: number, isWanted: (event: KeptEvent) => boolean): KeptEvent[] {
     const found: KeptEvent[] = []
-    for (let number = this.last; number >= this.#events.first && found.length < count; number -= 1) {
+    for (
+      let number = this.last;
+      number >= this.#events.first && found.length < count;
+      number -= 1
+    ) {
       const event = this.#events.get(number)
       if (isWanted(event)) found.push(event)
     }
@@ -96,7 +113,12 @@ export class History {
     const events = [...this.#events.of(channel, key)]
       .filter(({ timeMs }) => timeMs >= sinceMs)
       .map((event) => this.view(event) as HistoryView['events'][number])
-    return { channel, key, since: isoTime(Math.max(sinceMs, this.#startedMs, this.#events.lostMs)), events }
+    return {
+      channel,
+      key,
+      since: isoTime(Math.max(sinceMs, this.#startedMs, this.#events.lostMs)),
+      events,
+    }
   }
 
   /** The name of a server, also when it has left. */
@@ -109,9 +131,22 @@ export class History {
     const timestamp = isoTime(timeMs)
     switch (type) {
       case 'change':
-        return { type, timestamp, ...detail, before: detail.before ?? null, after: detail.after ?? null, byName: this.nameOf(detail.by) }
+        return {
+          type,
+          timestamp,
+          ...detail,
+          before: detail.before ?? null,
+          after: detail.after ?? null,
+          byName: this.nameOf(detail.by),
+        }
       case 'entry':
-        return { type, timestamp, ...detail, value: detail.value ?? null, entityName: this.nameOf(detail.entity) }
+        return {
+          type,
+          timestamp,
+          ...detail,
+          value: detail.value ?? null,
+          entityName: this.nameOf(detail.entity),
+        }
       case 'member':
         return { type, timestamp, ...detail, from: detail.from ?? null }
       case 'alarm':

@@ -39,56 +39,88 @@ const gauges: Readonly<Record<string, string>> = {
 type Row = readonly [labels: Readonly<Record<string, string>>, value: number]
 
 /**
- * `/metrics` for Prometheus: each number of `/api/v1/stats` as `lampfield_NAME`, the members as this node sees them, how long changes take,
- * and the process. `grafana-dashboard.json` shows them.
+ * `/metrics` for Prometheus: each number of `/api/v1/stats` as `lampfield_NAME`, the members as
+ * this node sees them, how long changes take, and the process. `grafana-dashboard.json` shows them.
  */
 export function metricsRoute(app: App, { node, history, program, stats }: Sources): void {
   const lasting = new Registry()
   collectDefaultMetrics({ register: lasting, eventLoopMonitoringPrecision })
   const delays = new Delays(node, history)
-  app.get('/metrics', { schema: { operationId: 'getMetrics', summary: 'Metrics for Prometheus' } }, async (_request, reply) => {
-    const registry = new Registry()
-    const add = (name: string, help: string, rows: readonly Row[]): void => {
-      const gauge = new Gauge({ name: `lampfield_${name}`, help, labelNames: Object.keys(rows[0]?.[0] ?? {}), registers: [registry] })
-      for (const [labels, value] of rows) gauge.set(labels, value)
-    }
-    const { name, entity, cluster, keyed } = node
-    add('info', 'This node.', [[{ name, entity, cluster, version: program.version }, 1]])
-    add('open_cluster', '1 if everyone on the network can join the cluster.', [[{}, keyed ? 0 : 1]])
-    for (const [stat, value] of Object.entries(stats())) {
-      const total = totals[stat]
-      if (total !== undefined) new Counter({ name: `lampfield_${stat}_total`, help: total, registers: [registry] }).inc(value)
-      // Earlier releases have no other names for the totals.
-      add(stat, gauges[stat] ?? `The same as ${total === undefined ? `${stat} in /api/v1/stats` : `lampfield_${stat}_total`}.`, [
-        [{}, value],
+  app.get(
+    '/metrics',
+    { schema: { operationId: 'getMetrics', summary: 'Metrics for Prometheus' } },
+    async (_request, reply) => {
+      const registry = new Registry()
+      const add = (name: string, help: string, rows: readonly Row[]): void => {
+        const gauge = new Gauge({
+          name: `lampfield_${name}`,
+          help,
+          labelNames: Object.keys(rows[0]?.[0] ?? {}),
+          registers: [registry],
+        })
+        for (const [labels, value] of rows) gauge.set(labels, value)
+      }
+      const { name, entity, cluster, keyed } = node
+      add('info', 'This node.', [[{ name, entity, cluster, version: program.version }, 1]])
+      add('open_cluster', '1 if everyone on the network can join the cluster.', [
+        [{}, keyed ? 0 : 1],
       ])
-    }
+      for (const [stat, value] of Object.entries(stats())) {
+        const total = totals[stat]
+        if (total !== undefined)
+          new Counter({ name: `lampfield_${stat}_total`, help: total, registers: [registry] }).inc(
+            value,
+          )
+        // Earlier releases have no other names for the totals.
+        add(
+          stat,
+          gauges[stat] ??
+            `The same as ${total === undefined ? `${stat} in /api/v1/stats` : `lampfield_${stat}_total`}.`,
+          [[{}, value]],
+        )
+      }
 
-    const members = node.members()
-    const countOf = (status: string): number => members.filter((member) => member.status === status).length
-    add(
-      'members',
-      'Servers by status.',
-      statuses.map((status) => [{ status }, countOf(status)]),
-    )
-    const others = members.filter(({ status }) => status === 'alive' || status === 'suspect')
-    const addEach = (name: string, help: string, valueOf: (member: MemberView) => number): void =>
+      const members = node.members()
+      const countOf = (status: string): number =>
+        members.filter((member) => member.status === status).length
       add(
-        name,
-        help,
-        others.map((member) => [{ member: member.name, entity: member.entity }, valueOf(member)]),
+        'members',
+        'Servers by status.',
+        statuses.map((status) => [{ status }, countOf(status)]),
       )
-    addEach('member_complete', '1 if this node has all states of the server.', ({ complete }) => Number(complete))
-    addEach('member_entries', 'States that the server reports.', ({ entries }) => entries)
-    addEach('member_far', '1 if the server is across a WAN link.', ({ distance }) => Number(distance === 'far'))
-    addEach(
-      'member_silence_max_seconds',
-      'For how long the server can be silent before its states are dropped.',
-      ({ silenceMaxMs }) => silenceMaxMs / 1000,
-    )
-    addEach('member_round_trip_seconds', 'The round-trip time of a sync request.', ({ roundTripMs = Number.NaN }) => roundTripMs / 1000)
-    // The library for the process calls some gauges totals. Prometheus accepts this only where the type is open.
-    const ofProcess = (await lasting.metrics()).replaceAll(/^(# TYPE \w+_total) gauge$/gm, '$1 untyped')
-    return reply.type(registry.contentType).send(`${await registry.metrics()}\n${ofProcess}\n${delays.text()}`)
-  })
+      const others = members.filter(({ status }) => status === 'alive' || status === 'suspect')
+      const addEach = (name: string, help: string, valueOf: (member: MemberView) => number): void =>
+        add(
+          name,
+          help,
+          others.map((member) => [{ member: member.name, entity: member.entity }, valueOf(member)]),
+        )
+      addEach('member_complete', '1 if this node has all states of the server.', ({ complete }) =>
+        Number(complete),
+      )
+      addEach('member_entries', 'States that the server reports.', ({ entries }) => entries)
+      addEach('member_far', '1 if the server is across a WAN link.', ({ distance }) =>
+        Number(distance === 'far'),
+      )
+      addEach(
+        'member_silence_max_seconds',
+        'For how long the server can be silent before its states are dropped.',
+        ({ silenceMaxMs }) => silenceMaxMs / 1000,
+      )
+      addEach(
+        'member_round_trip_seconds',
+        'The round-trip time of a sync request.',
+        ({ roundTripMs = Number.NaN }) => roundTripMs / 1000,
+      )
+      // The library for the process calls some gauges totals. Prometheus accepts this only where
+      // the type is open.
+      const ofProcess = (await lasting.metrics()).replaceAll(
+        /^(# TYPE \w+_total) gauge$/gm,
+        '$1 untyped',
+      )
+      return reply
+        .type(registry.contentType)
+        .send(`${await registry.metrics()}\n${ofProcess}\n${delays.text()}`)
+    },
+  )
 }

@@ -15,30 +15,44 @@ export interface RemoteNode {
 export function parseRemoteNode(text: string, tokenFile?: string): RemoteNode {
   const url = URL.parse(/^https?:\/\//i.test(text) ? text : `http://${text}`)
   if (url === null || text === '')
-    throw invalid(`"${text.slice(0, 80)}" is not the address of a node: write it as in a browser, such as https://pbx2:8090`)
+    throw invalid(
+      `"${text.slice(0, 80)}" is not the address of a node: write it as in a browser, such as https://pbx2:8090`,
+    )
   return { url, token: tokenFile === undefined ? undefined : readTokenFile(tokenFile) }
 }
 
 /** `target` is the path of a route with its query. */
-export function requestRemote({ url, token }: RemoteNode, target: string, options: RequestOptions): ClientRequest {
+export function requestRemote(
+  { url, token }: RemoteNode,
+  target: string,
+  options: RequestOptions,
+): ClientRequest {
   const address = new URL(url.pathname.replace(/\/$/, '') + target, url)
   const headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
   return (url.protocol === 'https:' ? requestOverTls : request)(address, { ...options, headers })
 }
 
 /** Why no connection was made. */
-export function unreachable({ url }: RemoteNode, { code, message }: NodeJS.ErrnoException): LampfieldError {
+export function unreachable(
+  { url }: RemoteNode,
+  { code, message }: NodeJS.ErrnoException,
+): LampfieldError {
   const sentences: Readonly<Record<string, string>> = {
     ABORT_ERR: 'does not answer',
     EPROTO: 'does not answer over TLS: write http:// in place of https://',
   }
-  const sentence = sentences[code ?? ''] ?? `cannot be reached (${message}): its node must run there with the setting http`
+  const sentence =
+    sentences[code ?? ''] ??
+    `cannot be reached (${message}): its node must run there with the setting http`
   return new LampfieldError('not-running', `${url.origin} ${sentence}`)
 }
 
 /** An answer that comes from in front of the routes, or from another program. */
 export function refusal({ url, token }: RemoteNode, status: number | undefined): LampfieldError {
-  if (status !== 401) return invalid(`no node of Lampfield answers at ${url.href} (HTTP ${status}): use the address of its page`)
+  if (status !== 401)
+    return invalid(
+      `no node of Lampfield answers at ${url.href} (HTTP ${status}): use the address of its page`,
+    )
   return invalid(
     `${url.origin} ${token === undefined ? 'asks for a token: give its token file with --token-file' : 'has another token than this file'}`,
   )

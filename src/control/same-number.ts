@@ -1,13 +1,21 @@
 /** Notices phones that have one name on several servers. */
 import type { EntryView } from '../cluster/views.ts'
 
-/** A phone is named by its channel driver, such as `PJSIP/100`. Devices such as `Custom:door` are none. */
+/**
+ * A phone is named by its channel driver, such as `PJSIP/100`. Devices such as `Custom:door` are
+ * none.
+ */
 const phone = /^[^:/]+\/./
-const isUnreachable = (value: unknown): boolean => value === 'UNKNOWN' || value === 'INVALID' || value === 'UNAVAILABLE'
+const isUnreachable = (value: unknown): boolean =>
+  value === 'UNKNOWN' || value === 'INVALID' || value === 'UNAVAILABLE'
 
-export const isReachablePhone = ({ key, value, counted }: EntryView): boolean => counted && phone.test(key) && !isUnreachable(value)
+export const isReachablePhone = ({ key, value, counted }: EntryView): boolean =>
+  counted && phone.test(key) && !isUnreachable(value)
 
-/** The name of the trunk to a server. A dialplan uses it as the name of a PJSIP endpoint and in lists, so nothing else may be in it. */
+/**
+ * The name of the trunk to a server. A dialplan uses it as the name of a PJSIP endpoint and in
+ * lists, so nothing else may be in it.
+ */
 export const endpointOf = (server: string): string => server.replaceAll(/[^\p{L}\p{N}._-]/gu, '_')
 
 /** So many names are in the note. */
@@ -18,18 +26,29 @@ interface Server {
   readonly facts?: Readonly<Record<string, string>>
 }
 
-/** A sentence about phones that can be reached on several servers under one name. `entries` are those of one device, or of all. */
-export function sameNumberNote(entries: Iterable<EntryView>, members: readonly Server[] = []): string | undefined {
+/**
+ * A sentence about phones that can be reached on several servers under one name. `entries` are
+ * those of one device, or of all.
+ */
+export function sameNumberNote(
+  entries: Iterable<EntryView>,
+  members: readonly Server[] = [],
+): string | undefined {
   // All servers have a trunk to each other one, with its name.
   const trunks = new Set(members.map(({ name }) => endpointOf(name)))
   const servers = new Map<string, string[]>()
   for (const entry of entries) {
     const { key, name } = entry
-    if (isReachablePhone(entry) && !trunks.has(key.slice(key.indexOf('/') + 1))) servers.set(key, [...(servers.get(key) ?? []), name])
+    if (isReachablePhone(entry) && !trunks.has(key.slice(key.indexOf('/') + 1)))
+      servers.set(key, [...(servers.get(key) ?? []), name])
   }
   // Servers with the setting follow have the same users on purpose.
-  const pairs = new Set(members.filter(({ facts }) => facts?.['follow'] !== undefined).map(({ name }) => name))
-  const shared = [...servers].filter(([, names]) => names.length > 1 && !names.every((name) => pairs.has(name)))
+  const pairs = new Set(
+    members.filter(({ facts }) => facts?.['follow'] !== undefined).map(({ name }) => name),
+  )
+  const shared = [...servers].filter(
+    ([, names]) => names.length > 1 && !names.every((name) => pairs.has(name)),
+  )
   if (shared.length === 0) return undefined
   const places = [...new Set(shared.flatMap(([, names]) => names))].sort().join(', ')
   const names = shared.slice(0, namesMax).map(([name]) => name)

@@ -5,8 +5,9 @@ import { deviceStates } from '../model/device-state.ts'
 import { messagesMax } from '../model/mailbox.ts'
 
 /**
- * Every JSON shape of the control interface. One declaration gives the TypeScript type, the check of requests and the OpenAPI description.
- * Names that Asterisk's REST interface has are spelt as there (`old_messages`). What is not known is null, never left out.
+ * Every JSON shape of the control interface. One declaration gives the TypeScript type, the check
+ * of requests and the OpenAPI description. Names that Asterisk's REST interface has are spelt as
+ * there (`old_messages`). What is not known is null, never left out.
  */
 
 const text = Type.String()
@@ -16,14 +17,21 @@ const milliseconds = Type.Number({ minimum: 0 })
 const time = Type.String({ description: 'ISO 8601, in UTC.' })
 const messages = Type.Integer({ minimum: 0, maximum: messagesMax })
 const anything = Type.Unknown({
-  description: 'Device states are text, mailboxes are `{newMessages, oldMessages}`. Null: no live server reports the key.',
+  description:
+    'Device states are text, mailboxes are `{newMessages, oldMessages}`. Null: no live server reports the key.',
 })
-const reportedAt = Type.Number({ description: 'When the server reported it, in milliseconds since 1970 by its clock.' })
+const reportedAt = Type.Number({
+  description: 'When the server reported it, in milliseconds since 1970 by its clock.',
+})
 const expiresAt = Type.Optional(
-  Type.Number({ description: 'When the value expires, in milliseconds since 1970 by the clock of this node. Absent if it does not.' }),
+  Type.Number({
+    description:
+      'When the value expires, in milliseconds since 1970 by the clock of this node. Absent if it does not.',
+  }),
 )
 /** The title names the shape in programs that are generated from the description. */
-const shape = <Properties extends TProperties>(title: string, properties: Properties) => Type.Object(properties, { title })
+const shape = <Properties extends TProperties>(title: string, properties: Properties) =>
+  Type.Object(properties, { title })
 const orNull = <Schema extends TSchema>(schema: Schema) => Type.Union([schema, Type.Null()])
 export const listOf = <Schema extends TSchema>(schema: Schema) => Type.Immutable(Type.Array(schema))
 
@@ -39,7 +47,11 @@ export const NodeInfo = shape('NodeInfo', {
   version: text,
   pid: count,
   startedAt: time,
-  problems: Type.Immutable(Type.Array(text, { description: 'What is wrong between this node and its Asterisk, with the remedy.' })),
+  problems: Type.Immutable(
+    Type.Array(text, {
+      description: 'What is wrong between this node and its Asterisk, with the remedy.',
+    }),
+  ),
 })
 export type NodeInfo = Static<typeof NodeInfo>
 
@@ -47,10 +59,19 @@ export const DeviceState = shape('DeviceState', { name: text, state: Type.Enum([
 export type DeviceState = Static<typeof DeviceState>
 
 /** A server where a device can be reached. */
-export const Place = shape('Place', { entity: text, name: text, state: Type.Enum([...deviceStates]), since: reportedAt })
+export const Place = shape('Place', {
+  entity: text,
+  name: text,
+  state: Type.Enum([...deviceStates]),
+  since: reportedAt,
+})
 export type Place = Static<typeof Place>
 
-export const Mailbox = shape('Mailbox', { name: text, old_messages: messages, new_messages: messages })
+export const Mailbox = shape('Mailbox', {
+  name: text,
+  old_messages: messages,
+  new_messages: messages,
+})
 export type Mailbox = Static<typeof Mailbox>
 
 /** A shared value for the dialplan. The key begins with its family: `desk/100`. */
@@ -61,13 +82,20 @@ export type DatabaseValue = Static<typeof DatabaseValue>
 export const Progress = shape('Progress', {
   done: count,
   total: Type.Integer({ description: 'The values to write or delete, without skipped ones.' }),
-  expired: Type.Integer({ description: 'Values of an import that are skipped because they have expired.' }),
-  forwardings: Type.Integer({ description: 'Values of an import that are skipped because they are in the family CF.' }),
+  expired: Type.Integer({
+    description: 'Values of an import that are skipped because they have expired.',
+  }),
+  forwardings: Type.Integer({
+    description: 'Values of an import that are skipped because they are in the family CF.',
+  }),
 })
 export type Progress = Static<typeof Progress>
 
 export const ttlMs = Type.Optional(
-  Type.Integer({ minimum: 1, description: 'It expires after so many milliseconds, unless it is set again.' }),
+  Type.Integer({
+    minimum: 1,
+    description: 'It expires after so many milliseconds, unless it is set again.',
+  }),
 )
 
 const MemberStatus = Type.Enum(['self', 'alive', 'suspect', 'dead', 'left'])
@@ -77,11 +105,16 @@ export const Member = shape('Member', {
   name: text,
   peer: text,
   status: MemberStatus,
-  standby: Type.Optional(Type.Boolean({ description: 'Whether its node stands by, because its Asterisk does not run.' })),
+  standby: Type.Optional(
+    Type.Boolean({ description: 'Whether its node stands by, because its Asterisk does not run.' }),
+  ),
   connected: flag,
   connections: Type.Optional(
     Type.Immutable(
-      Type.Array(text, { description: 'The peer IDs of its direct connections. Among more than 9 servers, only those with this node.' }),
+      Type.Array(text, {
+        description:
+          'The peer IDs of its direct connections. Among more than 9 servers, only those with this node.',
+      }),
     ),
   ),
   addresses: listOf(text),
@@ -90,15 +123,25 @@ export const Member = shape('Member', {
   statusForMs: milliseconds,
   heardAgoMs: milliseconds,
   roundTripMs: orNull(milliseconds),
-  distance: Type.Optional(Type.Enum(['near', 'far'], { description: 'far: it is across a WAN link.' })),
-  silenceMaxMs: Type.Optional(Type.Number({ description: 'For how long it can be silent before its states are discarded.' })),
+  distance: Type.Optional(
+    Type.Enum(['near', 'far'], { description: 'far: it is across a WAN link.' }),
+  ),
+  silenceMaxMs: Type.Optional(
+    Type.Number({ description: 'For how long it can be silent before its states are discarded.' }),
+  ),
   complete: Type.Boolean({ description: 'Whether this node has all updates of the member.' }),
   entries: count,
   alarms: listOf(text),
-  version: orNull(Type.String({ description: 'The version of its daemon. Null: release 0.2.0 does not report it.' })),
+  version: orNull(
+    Type.String({
+      description: 'The version of its daemon. Null: release 0.2.0 does not report it.',
+    }),
+  ),
   page: orNull(Type.String({ description: 'The address of its own page.' })),
   asterisk: orNull(
-    Type.Enum(['connected', 'silent'], { description: 'Whether its Asterisk answers. Null: it has no bridge, or is older.' }),
+    Type.Enum(['connected', 'silent'], {
+      description: 'Whether its Asterisk answers. Null: it has no bridge, or is older.',
+    }),
   ),
 })
 export type Member = Static<typeof Member>
@@ -117,7 +160,9 @@ export type Channel = Static<typeof Channel>
 export const Hint = shape('Hint', {
   extension: text,
   devices: listOf(DeviceState),
-  state: Type.String({ description: "Asterisk's text of the extension state, such as `InUse&Ringing`." }),
+  state: Type.String({
+    description: "Asterisk's text of the extension state, such as `InUse&Ringing`.",
+  }),
   code: count,
   watchers: Type.Integer({ description: 'Open event streams that report one of the devices.' }),
 })
@@ -145,7 +190,9 @@ export const Explanation = shape('Explanation', {
   value: anything,
   entries: listOf(EntryView),
   rule: Type.String({ description: 'The rule that decided, as a sentence.' }),
-  setBy: Type.Optional(Type.String({ description: 'For a lasting value: the entity that set it.' })),
+  setBy: Type.Optional(
+    Type.String({ description: 'For a lasting value: the entity that set it.' }),
+  ),
   expiresAt,
 })
 export type Explanation = Static<typeof Explanation>
@@ -153,7 +200,12 @@ export type Explanation = Static<typeof Explanation>
 export const Check = shape('Check', {
   agreed: flag,
   members: listOf(
-    Type.Object({ entity: text, name: text, verdict: Type.Enum(['agrees', 'differs', 'unreachable']), findings: listOf(text) }),
+    Type.Object({
+      entity: text,
+      name: text,
+      verdict: Type.Enum(['agrees', 'differs', 'unreachable']),
+      findings: listOf(text),
+    }),
   ),
   alarms: listOf(text),
   notes: listOf(Type.String({ description: 'Worth knowing, but right in some clusters.' })),
@@ -162,7 +214,14 @@ export type Check = Static<typeof Check>
 
 export const RoundTrips = shape('RoundTrips', {
   changes: count,
-  members: listOf(Type.Object({ entity: text, name: text, questionMs: listOf(milliseconds), changeMs: listOf(milliseconds) })),
+  members: listOf(
+    Type.Object({
+      entity: text,
+      name: text,
+      questionMs: listOf(milliseconds),
+      changeMs: listOf(milliseconds),
+    }),
+  ),
 })
 export type RoundTrips = Static<typeof RoundTrips>
 
@@ -189,7 +248,10 @@ export const ChangeEvent = shape('ChangeEvent', {
 })
 export type ChangeEvent = Static<typeof ChangeEvent>
 
-/** One server reported another value for a key, or withdrew it (null), or does not count any longer (null). */
+/**
+ * One server reported another value for a key, or withdrew it (null), or does not count any longer
+ * (null).
+ */
 export const EntryEvent = shape('EntryEvent', {
   type: Type.Literal('entry'),
   timestamp: time,
@@ -226,16 +288,25 @@ export type StreamedEvent = ChangeEvent | EntryEvent | MemberEvent | AlarmEvent
 export type EventType = StreamedEvent['type']
 export const eventTypes: readonly EventType[] = ['change', 'entry', 'member', 'alarm']
 
-/** A part of the cluster state as it was when the stream was opened. Another part follows if `more` is true. */
+/**
+ * A part of the cluster state as it was when the stream was opened. Another part follows if `more`
+ * is true.
+ */
 export interface SnapshotEvent {
   readonly type: 'snapshot'
   readonly channel: string
   /** `by` is the server with the newest report. */
-  readonly values: readonly { readonly key: string; readonly value: unknown; readonly by: string | null }[]
+  readonly values: readonly {
+    readonly key: string
+    readonly value: unknown
+    readonly by: string | null
+  }[]
   readonly more: boolean
 }
 
-/** More events were missed than are kept. A snapshot follows, and keys that are not in it are gone. */
+/**
+ * More events were missed than are kept. A snapshot follows, and keys that are not in it are gone.
+ */
 export interface ResetEvent {
   readonly type: 'reset'
 }
@@ -255,5 +326,11 @@ export const History = shape('History', {
 export type History = Static<typeof History>
 
 /** Why a request failed (RFC 9457). Programs compare `code`, people read `detail`. */
-export const Problem = shape('Problem', { type: Type.Literal('about:blank'), title: text, status: count, detail: text, code: text })
+export const Problem = shape('Problem', {
+  type: Type.Literal('about:blank'),
+  title: text,
+  status: count,
+  detail: text,
+  code: text,
+})
 export type Problem = Static<typeof Problem>

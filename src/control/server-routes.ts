@@ -10,16 +10,24 @@ export function serverRoutes(app: App, { node }: Sources): void {
     querystring: Type.Object({
       channel: Type.String({ default: 'device_state' }),
       pattern: Type.String({ default: '*', description: '`*` matches any string.' }),
-      server: Type.Optional(Type.String({ description: 'Its name or entity ID. If it is dead, these are its last known states.' })),
+      server: Type.Optional(
+        Type.String({
+          description: 'Its name or entity ID. If it is dead, these are its last known states.',
+        }),
+      ),
     }),
   }
   app.get(
     `${apiRoot}/entries`,
     about('listEntries', 'What each server reports', listOf(EntryView), search),
     ({ query: { channel, pattern, server } }) => {
-      const isKnown = server === undefined || node.members().some(({ name, entity }) => isEqual(name, server) || isEqual(entity, server))
+      const isKnown =
+        server === undefined ||
+        node.members().some(({ name, entity }) => isEqual(name, server) || isEqual(entity, server))
       if (!isKnown) throw notFound(`there is no server ${server}`)
-      return [...node.entries(channel, pattern, { server })].sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)))
+      return [...node.entries(channel, pattern, { server })].sort((a, b) =>
+        a.key < b.key ? -1 : Number(a.key > b.key),
+      )
     },
   )
   const about204 = about(

@@ -1,7 +1,13 @@
 /** Serves the HTTP application on a socket in the data directory, and over TCP. */
 import { once } from 'node:events'
 import { chmod, rm } from 'node:fs/promises'
-import { createServer, type IncomingMessage, type RequestListener, type Server, type ServerResponse } from 'node:http'
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from 'node:http'
 import type { AddressInfo, ListenOptions } from 'node:net'
 import { pause, systemClock, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
@@ -21,7 +27,10 @@ export interface ControlOptions extends Program {
 const timeouts = { headersTimeout: 5000, requestTimeout: 10_000, connectionsCheckingInterval: 1000 }
 /** Event streams, and a few more connections for each page, scraper and script. */
 const connectionsMax = 256
-/** A connection that carries nothing for this time is closed. Event streams are never silent for so long. */
+/**
+ * A connection that carries nothing for this time is closed. Event streams are never silent for so
+ * long.
+ */
 const silentMaxMs = 60_000
 /** When the node stops, readers of event streams have this time to receive the last event. */
 const farewellMs = 100
@@ -32,7 +41,10 @@ interface TcpServer {
   token: string | undefined
 }
 
-/** Serves the control interface and the page of a started node: on a unix socket, and over TCP if configured. */
+/**
+ * Serves the control interface and the page of a started node: on a unix socket, and over TCP if
+ * configured.
+ */
 export class ControlServer {
   readonly #node: Node
   readonly #options: ControlOptions
@@ -59,7 +71,10 @@ export class ControlServer {
     return `http://${family === 'IPv6' ? `[${address}]` : address}:${port}`
   }
 
-  /** The unix socket opens last, since scripts take its answer for the end of the start. Rejects with a `LampfieldError`, and then nothing listens. */
+  /**
+   * The unix socket opens last, since scripts take its answer for the end of the start. Rejects
+   * with a `LampfieldError`, and then nothing listens.
+   */
   async start(http?: HttpOptions): Promise<void> {
     const { dataDirectory, counts, log } = this.#options
     const path = socketPath(dataDirectory)
@@ -69,7 +84,12 @@ export class ControlServer {
       streams: this.#streams,
       program: this.#options,
       startedAt: new Date(this.#clock.wallMs()).toISOString(),
-      stats: () => ({ ...this.#node.stats(), ...counts?.(), event_streams: this.#streams.size, http_refused: this.#refused }),
+      stats: () => ({
+        ...this.#node.stats(),
+        ...counts?.(),
+        event_streams: this.#streams.size,
+        http_refused: this.#refused,
+      }),
     }
     const app = await createApp(sources, log)
     this.#answer = (request, response) => app.routing(request, response)
@@ -86,11 +106,18 @@ export class ControlServer {
     }
   }
 
-  /** Replaces host, port and token while the node runs. Undefined: the unix socket only. If it rejects, nothing changed. */
+  /**
+   * Replaces host, port and token while the node runs. Undefined: the unix socket only. If it
+   * rejects, nothing changed.
+   */
   async useHttp(options: HttpOptions | undefined): Promise<void> {
     const before = this.#tcp
     const token = options && (await readToken(options))
-    if (before !== undefined && before.options.host === options?.host && before.options.port === options.port) {
+    if (
+      before !== undefined &&
+      before.options.host === options?.host &&
+      before.options.port === options.port
+    ) {
       before.token = token
       return
     }
@@ -125,20 +152,35 @@ export class ControlServer {
     return tcp
   }
 
-  #answerIfAllowed(request: IncomingMessage, response: ServerResponse, token: string | undefined): void {
+  #answerIfAllowed(
+    request: IncomingMessage,
+    response: ServerResponse,
+    token: string | undefined,
+  ): void {
     const refusal = refusalOf(request, token)
     if (refusal === undefined) return this.#answer(request, response)
     this.#refused += 1
-    // A line for each: Chromium shows no dialog when both are in one. The open page asks in the background, where a dialog would disturb.
+    // A line for each: Chromium shows no dialog when both are in one. The open page asks in the
+    // background, where a dialog would disturb.
     const isBackground = request.headers['x-requested-with'] !== undefined
     if (refusal.status === 401)
-      response.setHeader('www-authenticate', isBackground ? 'Bearer' : ['Basic realm="lampfield", charset="UTF-8"', 'Bearer'])
+      response.setHeader(
+        'www-authenticate',
+        isBackground ? 'Bearer' : ['Basic realm="lampfield", charset="UTF-8"', 'Bearer'],
+      )
     if (isFromDialplan(request)) response.writeHead(refusal.status, { connection: 'close' }).end()
-    else response.writeHead(refusal.status, { 'content-type': problemType, connection: 'close' }).end(JSON.stringify(refusal))
+    else
+      response
+        .writeHead(refusal.status, { 'content-type': problemType, connection: 'close' })
+        .end(JSON.stringify(refusal))
   }
 }
 
-async function listen(answer: RequestListener, where: ListenOptions, code: ErrorCode): Promise<Server> {
+async function listen(
+  answer: RequestListener,
+  where: ListenOptions,
+  code: ErrorCode,
+): Promise<Server> {
   const server = createServer({ ...timeouts, maxHeaderSize: requestMaxBytes }, answer)
   server.maxConnections = connectionsMax
   server.timeout = silentMaxMs
@@ -147,7 +189,11 @@ async function listen(answer: RequestListener, where: ListenOptions, code: Error
     return server
   } catch (cause) {
     const place = where.path ?? `${where.host} port ${where.port}`
-    throw new LampfieldError(code, `HTTP cannot be served on ${place}: ${(cause as Error).message}`, { cause })
+    throw new LampfieldError(
+      code,
+      `HTTP cannot be served on ${place}: ${(cause as Error).message}`,
+      { cause },
+    )
   }
 }
 

@@ -6,11 +6,16 @@ import { LampfieldError } from '../model/error.ts'
 export interface TextFile {
   /** Without byte-order mark, and with a line feed after each line. */
   readonly text: string
-  /** The numbers of lines that are not UTF-8, from 1. They were read as Windows-1252, which also reads Latin-1. */
+  /**
+   * The numbers of lines that are not UTF-8, from 1. They were read as Windows-1252, which also
+   * reads Latin-1.
+   */
   readonly legacyLines: ReadonlySet<number>
 }
 
-/** Far above what people write: 100,000 hints take some 5 MB. A wrong path must not fill the memory. */
+/**
+ * Far above what people write: 100,000 hints take some 5 MB. A wrong path must not fill the memory.
+ */
 const limits = { megabytes: 16, lines: 200_000 }
 
 const reasons: Readonly<Record<string, string>> = {
@@ -19,7 +24,10 @@ const reasons: Readonly<Record<string, string>> = {
   EISDIR: 'it is a directory',
 }
 
-/** Reads a file as editors on any system save it: in UTF-8, UTF-16 or an old code page. Its error says `what` cannot be read. */
+/**
+ * Reads a file as editors on any system save it: in UTF-8, UTF-16 or an old code page. Its error
+ * says `what` cannot be read.
+ */
 export function readTextFile(path: string, what: string): TextFile {
   try {
     return decodeText(readLimited(path))
@@ -29,7 +37,11 @@ export function readTextFile(path: string, what: string): TextFile {
 }
 
 /** The same for standard input or a large file, with other limits. */
-export async function readTextStream(stream: NodeJS.ReadableStream, what: string, max: typeof limits): Promise<TextFile> {
+export async function readTextStream(
+  stream: NodeJS.ReadableStream,
+  what: string,
+  max: typeof limits,
+): Promise<TextFile> {
   try {
     const parts: Buffer[] = []
     let length = 0
@@ -47,14 +59,24 @@ export async function readTextStream(stream: NodeJS.ReadableStream, what: string
 function unreadable(what: string, cause: unknown): LampfieldError {
   const { code = '', message } = cause as NodeJS.ErrnoException
   const reason = reasons[code]
-  return new LampfieldError('file-invalid', `${what} cannot be read: ${reason === undefined ? message : `${reason} (${code})`}`, { cause })
+  return new LampfieldError(
+    'file-invalid',
+    `${what} cannot be read: ${reason === undefined ? message : `${reason} (${code})`}`,
+    { cause },
+  )
 }
 
-/** Reads a file with a secret. Its group may read it, as in a secret that is mounted into a container. */
+/**
+ * Reads a file with a secret. Its group may read it, as in a secret that is mounted into a
+ * container.
+ */
 export function readSecretFile(path: string, what: string): TextFile {
   const file = readTextFile(path, `${what} ${path}`)
   if ((statSync(path).mode & 0o007) === 0) return file
-  throw new LampfieldError('file-invalid', `other users can read ${what} ${path}: run chmod 600 ${path}, or mount it with mode 0440`)
+  throw new LampfieldError(
+    'file-invalid',
+    `other users can read ${what} ${path}: run chmod 600 ${path}, or mount it with mode 0440`,
+  )
 }
 
 /** The size of a device or a pipe is known only by reading it. */
@@ -63,7 +85,8 @@ function readLimited(path: string): Uint8Array {
   const descriptor = openSync(path, 'r')
   let length = 0
   try {
-    for (let count = 1; count > 0 && length < bytes.length; length += count) count = readSync(descriptor, bytes.subarray(length))
+    for (let count = 1; count > 0 && length < bytes.length; length += count)
+      count = readSync(descriptor, bytes.subarray(length))
   } finally {
     closeSync(descriptor)
   }
@@ -71,14 +94,21 @@ function readLimited(path: string): Uint8Array {
 }
 
 function within({ megabytes, lines }: typeof limits, read: Uint8Array): Uint8Array {
-  if (read.length > megabytes * 1e6) throw new Error(`it has more than ${megabytes} MB: see whether the path is right`)
-  const countOf = (end: number): number => read.reduce((count, byte) => count + Number(byte === end), 0)
+  if (read.length > megabytes * 1e6)
+    throw new Error(`it has more than ${megabytes} MB: see whether the path is right`)
+  const countOf = (end: number): number =>
+    read.reduce((count, byte) => count + Number(byte === end), 0)
   if (Math.max(countOf(0x0a), countOf(0x0d)) > lines)
-    throw new Error(`it has more than ${lines.toLocaleString('en')} lines: see whether the path is right`)
+    throw new Error(
+      `it has more than ${lines.toLocaleString('en')} lines: see whether the path is right`,
+    )
   return read
 }
 
-/** Every text that was saved with a byte-order mark names its encoding. Without one, an ASCII character in UTF-16 has a zero byte. */
+/**
+ * Every text that was saved with a byte-order mark names its encoding. Without one, an ASCII
+ * character in UTF-16 has a zero byte.
+ */
 function encodingOf([first, second]: Uint8Array): string {
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
   return (first === 0xfe && second === 0xff) || (first === 0 && second !== 0) ? 'utf-16be' : 'utf-8'
@@ -92,7 +122,11 @@ export function decodeText(bytes: Uint8Array): TextFile {
   // Text that was pasted into an old file can differ from it, so each line is read for itself.
   if (encoding === 'utf-8' && text.includes('\ufffd')) {
     const lines = Buffer.from(bytes).toString('latin1').replaceAll(/\r\n?/g, '\n').split('\n')
-    text = lines.map((line, index) => decodeLine(Buffer.from(line, 'latin1'), () => legacyLines.add(index + 1))).join('\n')
+    text = lines
+      .map((line, index) =>
+        decodeLine(Buffer.from(line, 'latin1'), () => legacyLines.add(index + 1)),
+      )
+      .join('\n')
   }
   return { text: text.replaceAll(/\r\n?/g, '\n'), legacyLines }
 }
@@ -102,13 +136,15 @@ function decodeLine(bytes: Uint8Array, onLegacy: () => void): string {
     return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
   } catch {
     onLegacy()
-    // Without `stream`, Node.js 20 takes this encoding for Latin-1, which lacks the euro sign and typographic quotation marks.
+    // Without `stream`, Node.js 20 takes this encoding for Latin-1, which lacks the euro sign and
+    // typographic quotation marks.
     return new TextDecoder('windows-1252').decode(bytes, { stream: true })
   }
 }
 
 /** The text between quotation marks, if nothing stands outside them. */
 export function unquoted(text: string): string {
-  const [, ...inner] = /^(?:"([^"]*)"|'([^']*)'|[“”„]([^“”„]*)[“”]|[‘’‚]([^‘’‚]*)[‘’])$/.exec(text.trim()) ?? []
+  const [, ...inner] =
+    /^(?:"([^"]*)"|'([^']*)'|[“”„]([^“”„]*)[“”]|[‘’‚]([^‘’‚]*)[‘’])$/.exec(text.trim()) ?? []
   return (inner.find((part) => part !== undefined) ?? text).trim()
 }

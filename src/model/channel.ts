@@ -1,5 +1,15 @@
 /** Event channels: what a kind of state consists of, and the built-in ones. */
-import { aBoolean, aFunction, aString, checkedOptions, demand, either, warnOnce, type Kind, type Kinds } from './arguments.ts'
+import {
+  aBoolean,
+  aFunction,
+  aString,
+  checkedOptions,
+  demand,
+  either,
+  warnOnce,
+  type Kind,
+  type Kinds,
+} from './arguments.ts'
 import { databaseKeyFault, databaseTextFault } from './database.ts'
 import { isDeviceState, type DeviceState } from './device-state.ts'
 import { invalid, LampfieldError } from './error.ts'
@@ -7,25 +17,32 @@ import { isMailboxCounts, mailboxFault, type MailboxCounts } from './mailbox.ts'
 import { isCustom, matcher, nameFault } from './name.ts'
 import { deviceStateReducer, latestReducer, mailboxReducer, type Reducer } from './reducer.ts'
 
-/** An event channel: a kind of state that nodes share. All nodes of a cluster must define it alike. */
+/**
+ * An event channel: a kind of state that nodes share. All nodes of a cluster must define it alike.
+ */
 export interface Channel<Value, Summary = Value> {
   /** A lower-case letter, then up to 31 lower-case letters, digits or underscores. */
   readonly name: string
   /**
-   * Validates each value that your application sets, and each one that arrives from other nodes. Values must be JSON, with at most 4,096 characters. A
-   * value of another node for which the validator or the reducer throws is ignored, and an alarm is raised.
+   * Validates each value that your application sets, and each one that arrives from other nodes.
+   * Values must be JSON, with at most 4,096 characters. A value of another node for which the
+   * validator or the reducer throws is ignored, and an alarm is raised.
    */
   readonly value: (value: unknown) => value is Value
-  /** Combines the entries of all live nodes: `{ name, reduce }`. A function gets a key and returns its reducer, always the same one. */
+  /**
+   * Combines the entries of all live nodes: `{ name, reduce }`. A function gets a key and returns
+   * its reducer, always the same one.
+   */
   readonly reducer: Reducer<Value, Summary> | ((key: string) => Reducer<Value, Summary>)
   /**
-   * Whether the node keeps its own entry of a key on disk and publishes it again after a restart. It needs the option `dataDirectory`. Default:
-   * no key.
+   * Whether the node keeps its own entry of a key on disk and publishes it again after a restart.
+   * It needs the option `dataDirectory`. Default: no key.
    */
   readonly persistent?: boolean | ((key: string) => boolean)
   /**
-   * Whether a key is a last-writer-wins register: its newest value stays until any node changes or unsets it, even if its author is down. The reducer
-   * then gets this one entry, so it cannot add or compare values. The value null is reserved for a key that was unset. Default: no key.
+   * Whether a key is a last-writer-wins register: its newest value stays until any node changes or
+   * unsets it, even if its author is down. The reducer then gets this one entry, so it cannot add
+   * or compare values. The value null is reserved for a key that was unset. Default: no key.
    */
   readonly lasting?: boolean | ((key: string) => boolean)
   /** @internal Whether `Node.forget` unsets the lasting keys that only the forgotten server has. */
@@ -35,13 +52,16 @@ export interface Channel<Value, Summary = Value> {
   /** Returns what is wrong with a key, or undefined. Default: every key is valid. */
   readonly keyFault?: (key: string) => string | undefined
   /**
-   * Describes settings that must be equal on all nodes, such as patterns that choose a reducer. `check` reports nodes where it differs.
-   * Default: the name of the reducer.
+   * Describes settings that must be equal on all nodes, such as patterns that choose a reducer.
+   * `check` reports nodes where it differs. Default: the name of the reducer.
    */
   readonly rule?: string
 }
 
-/** A schema in the common form of zod, valibot, arktype and others (standardschema.dev). It must validate synchronously. Its transformations are not applied. */
+/**
+ * A schema in the common form of zod, valibot, arktype and others (standardschema.dev). It must
+ * validate synchronously. Its transformations are not applied.
+ */
 export interface StandardSchema<Value> {
   readonly '~standard': {
     readonly version: 1
@@ -52,7 +72,10 @@ export interface StandardSchema<Value> {
 }
 
 /** What `defineChannel` makes a channel of. */
-export interface ChannelDefinition<Value, Summary = Value> extends Omit<Channel<Value, Summary>, 'value' | 'reducer'> {
+export interface ChannelDefinition<Value, Summary = Value> extends Omit<
+  Channel<Value, Summary>,
+  'value' | 'reducer'
+> {
   /** As in `Channel`: a function, or a schema. */
   readonly value: Channel<Value>['value'] | StandardSchema<Value>
   /** As in `Channel`. Default: the last write wins. */
@@ -74,23 +97,38 @@ export interface BuiltInValues {
 
 /** What one node publishes for a key of the channel. */
 export type ValueOf<Reference> =
-  Reference extends Channel<infer Value, any> ? Value : Reference extends keyof BuiltInValues ? BuiltInValues[Reference] : unknown
+  Reference extends Channel<infer Value, any>
+    ? Value
+    : Reference extends keyof BuiltInValues
+      ? BuiltInValues[Reference]
+      : unknown
 
 /** The cluster state of a key of the channel. */
 export type SummaryOf<Reference> =
-  Reference extends Channel<any, infer Summary> ? Summary : Reference extends keyof BuiltInValues ? BuiltInValues[Reference] : unknown
+  Reference extends Channel<any, infer Summary>
+    ? Summary
+    : Reference extends keyof BuiltInValues
+      ? BuiltInValues[Reference]
+      : unknown
 
 /** What the methods of a node take for a channel. */
 export const aChannel: Kind = {
   name: 'the name of a channel or its definition',
-  test: (value) => typeof value === 'string' || (typeof value?.name === 'string' && aFunction.test(value.value)),
+  test: (value) =>
+    typeof value === 'string' || (typeof value?.name === 'string' && aFunction.test(value.value)),
 }
 
-const aReducer: Kind = { name: 'a reducer ({ name, reduce })', test: (value) => aFunction.test(value?.reduce) && !Array.isArray(value) }
+const aReducer: Kind = {
+  name: 'a reducer ({ name, reduce })',
+  test: (value) => aFunction.test(value?.reduce) && !Array.isArray(value),
+}
 
 const definitionKinds: Kinds<ChannelDefinition<unknown>> = {
   name: aString,
-  value: either(aFunction, { name: 'a schema', test: (value) => aFunction.test(value?.['~standard']?.validate) }),
+  value: either(aFunction, {
+    name: 'a schema',
+    test: (value) => aFunction.test(value?.['~standard']?.validate),
+  }),
   reducer: either(aReducer, aFunction),
   persistent: either(aBoolean, aFunction),
   lasting: either(aBoolean, aFunction),
@@ -108,8 +146,8 @@ export interface ChannelRole {
 }
 
 /**
- * Defines an event channel. Give the result to `createNode` in `channels`, and to the methods of a node in place of the name: keys and
- * values are then typed.
+ * Defines an event channel. Give the result to `createNode` in `channels`, and to the methods of a
+ * node in place of the name: keys and values are then typed.
  *
  * @example
  * ```ts
@@ -122,17 +160,23 @@ export interface ChannelRole {
  * console.log(node.get(calls, 'support')?.toFixed(1))
  * ```
  */
-export function defineChannel<Value>(definition: ChannelDefinition<Value, NoInfer<Value>>): Channel<Value>
-export function defineChannel<Value, Summary = Value>(definition: ChannelDefinition<Value, Summary>): Channel<Value, Summary>
+export function defineChannel<Value>(
+  definition: ChannelDefinition<Value, NoInfer<Value>>,
+): Channel<Value>
+export function defineChannel<Value, Summary = Value>(
+  definition: ChannelDefinition<Value, Summary>,
+): Channel<Value, Summary>
 export function defineChannel(definition: ChannelDefinition<unknown>): Channel<unknown> {
   const checked = checkedOptions('defineChannel', definition, definitionKinds)
   const { name, value, reducer = latestReducer() } = checked
   demand('the name of a channel', name, aString)
   if (!/^[a-z][a-z0-9_]{0,31}$/.test(name)) {
-    const rule = 'use up to 32 lower-case letters, digits and underscores, and begin with a letter, as in rate_limit'
+    const rule =
+      'use up to 32 lower-case letters, digits and underscores, and begin with a letter, as in rate_limit'
     throw invalid(`"${name.slice(0, 40)}" is not a channel name: ${rule}`)
   }
-  if (name === 'device_state' || name === 'mwi') throw invalid(`${name} is a built-in channel: use another name`)
+  if (name === 'device_state' || name === 'mwi')
+    throw invalid(`${name} is a built-in channel: use another name`)
   demand(`the option value of the channel ${name}`, value, definitionKinds.value)
   if (checked.lasting === true && typeof reducer === 'object' && !('compare' in reducer)) {
     warnOnce(
@@ -147,10 +191,15 @@ export function defineChannel(definition: ChannelDefinition<unknown>): Channel<u
 }
 
 /** What a schema says against a value, or undefined. */
-function schemaFault({ '~standard': { validate } }: StandardSchema<unknown>, value: unknown): string | undefined {
+function schemaFault(
+  { '~standard': { validate } }: StandardSchema<unknown>,
+  value: unknown,
+): string | undefined {
   const result = validate(value) as { readonly issues?: readonly SchemaIssue[] } | Promise<unknown>
   if (result instanceof Promise) throw invalid('the schema of a channel must not be asynchronous')
-  return result.issues?.map(({ path = [], message }) => [...path.map(nameOf), message].join(': ')).join('; ')
+  return result.issues
+    ?.map(({ path = [], message }) => [...path.map(nameOf), message].join(': '))
+    .join('; ')
 }
 
 interface SchemaIssue {
@@ -158,11 +207,12 @@ interface SchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[]
 }
 
-const nameOf = (part: PropertyKey | { readonly key: PropertyKey }): string => String(typeof part === 'object' ? part.key : part)
+const nameOf = (part: PropertyKey | { readonly key: PropertyKey }): string =>
+  String(typeof part === 'object' ? part.key : part)
 
 /**
- * The state of each device. For devices that match a pattern in `latest` the newest entry counts until it is changed, and Asterisk's
- * aggregation for all others.
+ * The state of each device. For devices that match a pattern in `latest` the newest entry counts
+ * until it is changed, and Asterisk's aggregation for all others.
  */
 export function deviceStateChannel(latest: readonly string[] = []): Channel<DeviceState> {
   const isLatest = matcher(...latest)
@@ -173,13 +223,15 @@ export function deviceStateChannel(latest: readonly string[] = []): Channel<Devi
     reducer: (device) => (isLatest(device) ? newest : deviceStateReducer),
     persistent: isCustom,
     lasting: isLatest,
-    rule: latest.length === 0 ? 'asterisk' : `asterisk, latest for ${[...latest].sort().join(', ')}`,
+    rule:
+      latest.length === 0 ? 'asterisk' : `asterisk, latest for ${[...latest].sort().join(', ')}`,
   }
 }
 
 /**
- * Message-waiting counts of each mailbox. They outlive their server, since the messages do too, and are kept on disk, because a mailbox that
- * is reported again after a restart must not look newer than it is.
+ * Message-waiting counts of each mailbox. They outlive their server, since the messages do too, and
+ * are kept on disk, because a mailbox that is reported again after a restart must not look newer
+ * than it is.
  */
 export const mwiChannel: Channel<MailboxCounts> = {
   name: 'mwi',
@@ -203,10 +255,15 @@ export const databaseChannel: Channel<string> = {
 }
 
 /** The reducer of one key. */
-export const reducerOf = <Value, Summary>({ reducer }: Channel<Value, Summary>, key: string): Reducer<Value, Summary> =>
-  typeof reducer === 'function' ? reducer(key) : reducer
+export const reducerOf = <Value, Summary>(
+  { reducer }: Channel<Value, Summary>,
+  key: string,
+): Reducer<Value, Summary> => (typeof reducer === 'function' ? reducer(key) : reducer)
 
-/** The same, but it throws `invalid-argument` if there is none. A function that combines entries is easily written in its place. */
+/**
+ * The same, but it throws `invalid-argument` if there is none. A function that combines entries is
+ * easily written in its place.
+ */
 export function demandReducer(channel: AnyChannel, key: string): Reducer<unknown> {
   let cause: unknown
   try {
@@ -228,7 +285,9 @@ export const isPersistent = ({ persistent = false }: AnyChannel, key: string): b
   typeof persistent === 'function' ? persistent(key) : persistent
 
 /** Whether the newest value of a key outlives the node that set it. */
-export const isLasting = ({ lasting = false }: AnyChannel, key: string): boolean => (typeof lasting === 'function' ? lasting(key) : lasting)
+export const isLasting = ({ lasting = false }: AnyChannel, key: string): boolean =>
+  typeof lasting === 'function' ? lasting(key) : lasting
 
 /** States what is wrong with a key of the channel, or returns undefined. */
-export const keyFaultOf = (channel: AnyChannel, key: string): string | undefined => nameFault(key) ?? channel.keyFault?.(key)
+export const keyFaultOf = (channel: AnyChannel, key: string): string | undefined =>
+  nameFault(key) ?? channel.keyFault?.(key)

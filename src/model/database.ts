@@ -7,13 +7,20 @@ export const textMaxLength = 1000
 /** The family in which FreePBX keeps the targets of forwardings. */
 export const forwardings = 'CF/'
 
-/** States what is wrong with a key such as `desk/100`, or returns undefined. A family can have slashes too: `AMPUSER/100/device`. */
+/**
+ * States what is wrong with a key such as `desk/100`, or returns undefined. A family can have
+ * slashes too: `AMPUSER/100/device`.
+ */
 export const databaseKeyFault = (key: string): string | undefined =>
-  /^[^/]+(\/[^/]+)+$/.test(key) ? undefined : 'write a family and a key with a slash between, such as desk/100'
+  /^[^/]+(\/[^/]+)+$/.test(key)
+    ? undefined
+    : 'write a family and a key with a slash between, such as desk/100'
 
 /** States what is wrong with a value, or returns undefined. It can be empty. */
 export function databaseTextFault(value: unknown): string | undefined {
   if (typeof value !== 'string') return 'a value must be text'
   if (value.length > textMaxLength) return `a value has at most ${textMaxLength} characters`
-  return value === '' ? undefined : nameFault(value, Number.POSITIVE_INFINITY)?.replace('a name', 'a value')
+  return value === ''
+    ? undefined
+    : nameFault(value, Number.POSITIVE_INFINITY)?.replace('a name', 'a value')
 }

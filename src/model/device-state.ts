@@ -11,7 +11,17 @@ import { invalid } from './error.ts'
  * console.log(deviceStates.includes('RINGINUSE'))
  * ```
  */
-export const deviceStates = ['UNKNOWN', 'NOT_INUSE', 'INUSE', 'BUSY', 'INVALID', 'UNAVAILABLE', 'RINGING', 'RINGINUSE', 'ONHOLD'] as const
+export const deviceStates = [
+  'UNKNOWN',
+  'NOT_INUSE',
+  'INUSE',
+  'BUSY',
+  'INVALID',
+  'UNAVAILABLE',
+  'RINGING',
+  'RINGINUSE',
+  'ONHOLD',
+] as const
 
 /** What a device is doing. */
 export type DeviceState = (typeof deviceStates)[number]
@@ -29,18 +39,25 @@ const precedence: readonly DeviceState[] = [
   'RINGINUSE',
 ]
 
-export const isDeviceState = (value: unknown): value is DeviceState => deviceStates.includes(value as DeviceState)
+export const isDeviceState = (value: unknown): value is DeviceState =>
+  deviceStates.includes(value as DeviceState)
 
-/** Reads the name of a state in any case. Asterisk takes all other text for UNKNOWN, which would hide a typing error. */
+/**
+ * Reads the name of a state in any case. Asterisk takes all other text for UNKNOWN, which would
+ * hide a typing error.
+ */
 export function parseDeviceState(text: string): DeviceState {
   const state = text.toUpperCase()
   if (isDeviceState(state)) return state
-  throw invalid(`"${text.slice(0, 40)}" is not a device state: use one of ${deviceStates.join(', ')}`)
+  throw invalid(
+    `"${text.slice(0, 40)}" is not a device state: use one of ${deviceStates.join(', ')}`,
+  )
 }
 
 /**
- * Combines device states as Asterisk does: the highest one counts, and a device that rings and is in use at the same time is
- * RINGINUSE. The order does not matter. Without states the result is INVALID.
+ * Combines device states as Asterisk does: the highest one counts, and a device that rings and is
+ * in use at the same time is RINGINUSE. The order does not matter. Without states the result is
+ * INVALID.
  */
 export function combineDeviceStates(states: Iterable<DeviceState>): DeviceState {
   const all = new Set(states)

@@ -4,11 +4,17 @@ export type ErrorCode =
   | 'invalid-argument'
   /** Another running node uses the data directory. Nothing changed. */
   | 'data-directory-in-use'
-  /** This user cannot read or write the data directory, this version does not understand it, or LevelDB cannot be loaded. Nothing changed. */
+  /**
+   * This user cannot read or write the data directory, this version does not understand it, or
+   * LevelDB cannot be loaded. Nothing changed.
+   */
   | 'data-directory-unusable'
   /** The store in the data directory is damaged. It was left as it is. */
   | 'store-damaged'
-  /** The disk did not take an entry. The entry counts in the cluster and is written as soon as the disk takes it. */
+  /**
+   * The disk did not take an entry. The entry counts in the cluster and is written as soon as the
+   * disk takes it.
+   */
   | 'not-kept'
   /** An address to listen on is in use, or does not belong to this machine. Nothing changed. */
   | 'address-unusable'
@@ -16,7 +22,10 @@ export type ErrorCode =
   | 'file-invalid'
   /** The node is not running. Nothing changed. */
   | 'not-running'
-  /** This node does not publish the channel, does not subscribe to it, or does not know it. Nothing changed. */
+  /**
+   * This node does not publish the channel, does not subscribe to it, or does not know it. Nothing
+   * changed.
+   */
   | 'channel-closed'
   /** A stated limit would be exceeded. Nothing changed. */
   | 'limit-reached'
@@ -50,4 +59,5 @@ export class LampfieldError extends Error {
 }
 
 /** An `invalid-argument` error. */
-export const invalid = (message: string): LampfieldError => new LampfieldError('invalid-argument', message)
+export const invalid = (message: string): LampfieldError =>
+  new LampfieldError('invalid-argument', message)

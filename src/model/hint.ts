@@ -26,7 +26,10 @@ const extensionStates: Readonly<Record<DeviceState, ExtensionState>> = {
   ONHOLD: { code: 16, text: 'Hold' },
 }
 
-/** Reads the third field of a dialplan's `hint` priority, such as `PJSIP/a&PJSIP/b,CustomPresence:x`. */
+/**
+ * Reads the third field of a dialplan's `hint` priority, such as
+ * `PJSIP/a&PJSIP/b,CustomPresence:x`.
+ */
 export function parseHint(text: string): Hint {
   const comma = text.indexOf(',')
   const [devices, presence] = comma < 0 ? [text, ''] : [text.slice(0, comma), text.slice(comma + 1)]

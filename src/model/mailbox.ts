@@ -19,9 +19,13 @@ export function isMailboxCounts(value: unknown): value is MailboxCounts {
   return isCount(newMessages) && isCount(oldMessages) && Object.keys(value).length === 2
 }
 
-const isCount = (value: unknown): boolean => Number.isInteger(value) && (value as number) >= 0 && (value as number) <= messagesMax
+const isCount = (value: unknown): boolean =>
+  Number.isInteger(value) && (value as number) >= 0 && (value as number) <= messagesMax
 
-/** States what is wrong with the name of a mailbox, or returns undefined. The last @ begins the context: `alice@example.com@default`. */
+/**
+ * States what is wrong with the name of a mailbox, or returns undefined. The last @ begins the
+ * context: `alice@example.com@default`.
+ */
 export function mailboxFault(name: string): string | undefined {
   const at = name.lastIndexOf('@')
   return at < 0
@@ -29,10 +33,14 @@ export function mailboxFault(name: string): string | undefined {
     : (nameFault(name.slice(0, at), partMaxBytes) ?? nameFault(name.slice(at + 1), partMaxBytes))
 }
 
-/** Reads `100@default`. A name without a context gets `default`, as in Asterisk's voicemail. Blanks around it come with pasting, and are ignored. */
+/**
+ * Reads `100@default`. A name without a context gets `default`, as in Asterisk's voicemail. Blanks
+ * around it come with pasting, and are ignored.
+ */
 export function parseMailbox(written: string): string {
   const text = written.replaceAll('\u200b', '').trim()
   const fault = mailboxFault(text)
-  if (fault !== undefined) throw invalid(`"${text.slice(0, 40)}" is not a mailbox such as 100@default: ${fault}`)
+  if (fault !== undefined)
+    throw invalid(`"${text.slice(0, 40)}" is not a mailbox such as 100@default: ${fault}`)
   return text.includes('@') ? text : `${text}@default`
 }

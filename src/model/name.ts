@@ -1,4 +1,7 @@
-/** Longer than any name that Asterisk makes itself (79 bytes). Names that arrive over SIP can be longer. */
+/**
+ * Longer than any name that Asterisk makes itself (79 bytes). Names that arrive over SIP can be
+ * longer.
+ */
 export const nameMaxBytes = 512
 
 /** States what is wrong with the name of a device, mailbox or other key, or returns undefined. */
@@ -6,13 +9,17 @@ export function nameFault(name: unknown, maxBytes: number = nameMaxBytes): strin
   if (typeof name !== 'string' || name === '') return 'a name must not be empty'
   // Nearly all names are plain ASCII.
   if (name.length <= maxBytes && /^[ -~]+$/.test(name)) return undefined
-  if (name.length > maxBytes || Buffer.byteLength(name) > maxBytes) return `a name has at most ${maxBytes} bytes`
+  if (name.length > maxBytes || Buffer.byteLength(name) > maxBytes)
+    return `a name has at most ${maxBytes} bytes`
   // Control characters and line separators could forge lines in a listing or a log.
   if (/[\p{Cc}\u2028\u2029]/u.test(name)) return 'a name must not contain control characters'
   return name.isWellFormed() ? undefined : 'a name must be well-formed Unicode'
 }
 
-/** A test for names that match one of the patterns. `*` matches any string; case matters, as in Asterisk. */
+/**
+ * A test for names that match one of the patterns. `*` matches any string; case matters, as in
+ * Asterisk.
+ */
 export function matcher(...patterns: readonly string[]): (name: string) => boolean {
   if (patterns.includes('*')) return () => true
   if (patterns.length === 0) return () => false
@@ -35,5 +42,8 @@ function matches(name: string, pieces: readonly string[]): boolean {
   return true
 }
 
-/** Whether people or programs set the state of this device, and not a channel driver. Asterisk reads the prefix in any case. */
+/**
+ * Whether people or programs set the state of this device, and not a channel driver. Asterisk reads
+ * the prefix in any case.
+ */
 export const isCustom = (device: string): boolean => /^custom:./i.test(device)

@@ -15,8 +15,9 @@ export interface Entry<Value = unknown> {
 export type Entries<Value> = readonly [Entry<Value>, ...Entry<Value>[]]
 
 /**
- * Combines the entries of all live nodes for one key into its cluster state. `reduce` must be a pure function of the entries: every node
- * calls it for itself, and all must get the same result. The result must be plain data.
+ * Combines the entries of all live nodes for one key into its cluster state. `reduce` must be a
+ * pure function of the entries: every node calls it for itself, and all must get the same result.
+ * The result must be plain data.
  */
 export interface Reducer<Value, Summary = Value> {
   /** The display name. `check` reports nodes whose channel has a reducer of another name. */
@@ -24,31 +25,50 @@ export interface Reducer<Value, Summary = Value> {
   reduce(entries: Entries<Value>): Summary
   /** One sentence that says why the result is what it is. */
   explain?(entries: Entries<Value>): string
-  /** For lasting keys: of two values that were set in the same millisecond, the larger one wins. Default: that of the higher entity ID. */
+  /**
+   * For lasting keys: of two values that were set in the same millisecond, the larger one wins.
+   * Default: that of the higher entity ID.
+   */
   compare?(a: Value, b: Value): number
 }
 
-/** Whether an entry of a lasting key counts in place of another one. The value null, of a key that was unset, is the smallest. */
-function isNewer<Value>({ compare }: Reducer<Value, any>, a: Entry<Value | null>, b: Entry<Value | null>): boolean {
+/**
+ * Whether an entry of a lasting key counts in place of another one. The value null, of a key that
+ * was unset, is the smallest.
+ */
+function isNewer<Value>(
+  { compare }: Reducer<Value, any>,
+  a: Entry<Value | null>,
+  b: Entry<Value | null>,
+): boolean {
   if (a.time !== b.time) return a.time > b.time
-  const order = a.value === null || b.value === null ? Number(b.value === null) - Number(a.value === null) : compare?.(a.value, b.value)
+  const order =
+    a.value === null || b.value === null
+      ? Number(b.value === null) - Number(a.value === null)
+      : compare?.(a.value, b.value)
   if (order !== undefined && order !== 0) return order > 0
-  return a.entity === b.entity ? JSON.stringify(a.value) > JSON.stringify(b.value) : a.entity > b.entity
+  return a.entity === b.entity
+    ? JSON.stringify(a.value) > JSON.stringify(b.value)
+    : a.entity > b.entity
 }
 
-export const newestOf = <Some extends Entry<any>>(reducer: Reducer<any, any>, entries: readonly Some[]): Some =>
-  entries.reduce((a, b) => (isNewer(reducer, a, b) ? a : b))
+export const newestOf = <Some extends Entry<any>>(
+  reducer: Reducer<any, any>,
+  entries: readonly Some[],
+): Some => entries.reduce((a, b) => (isNewer(reducer, a, b) ? a : b))
 
 /** Asterisk's aggregation of device states. */
 export const deviceStateReducer: Reducer<DeviceState> = {
   name: 'asterisk',
-  reduce: (entries) => (entries.length === 1 ? entries[0].value : combineDeviceStates(valuesOf(entries))),
+  reduce: (entries) =>
+    entries.length === 1 ? entries[0].value : combineDeviceStates(valuesOf(entries)),
   explain(entries) {
     const states = new Set(valuesOf(entries))
     const result = combineDeviceStates(states)
     if (entries.length === 1) return 'Only one server reports it.'
     if (states.size === 1) return `All ${entries.length} servers that report it say ${result}.`
-    if (states.has(result)) return `${result} has the highest precedence of ${[...states].join(', ')}.`
+    if (states.has(result))
+      return `${result} has the highest precedence of ${[...states].join(', ')}.`
     return 'One server reports RINGING and another one reports that the device is in use: this gives RINGINUSE.'
   },
 }
@@ -79,10 +99,13 @@ export interface LatestReducer {
 }
 
 /**
- * The newest report of a mailbox counts, as in Asterisk. Reports of the same time differ only when several servers reported the mailbox for
- * the first time: then the one with waiting messages counts.
+ * The newest report of a mailbox counts, as in Asterisk. Reports of the same time differ only when
+ * several servers reported the mailbox for the first time: then the one with waiting messages
+ * counts.
  */
-export const mailboxReducer: Reducer<MailboxCounts> = newestBy((a, b) => a.newMessages - b.newMessages || a.oldMessages - b.oldMessages)
+export const mailboxReducer: Reducer<MailboxCounts> = newestBy(
+  (a, b) => a.newMessages - b.newMessages || a.oldMessages - b.oldMessages,
+)
 
 function newestBy<Value>(compare: (a: Value, b: Value) => number): Reducer<Value> {
   const newest = (entries: Entries<Value>): Entry<Value> =>
@@ -92,11 +115,16 @@ function newestBy<Value>(compare: (a: Value, b: Value) => number): Reducer<Value
     compare,
     reduce: (entries) => newest(entries).value,
     explain: (entries) =>
-      entries.length === 1 ? 'Only one server reports it.' : `The newest report counts: that of ${newest(entries).entity}.`,
+      entries.length === 1
+        ? 'Only one server reports it.'
+        : `The newest report counts: that of ${newest(entries).entity}.`,
   }
 }
 
-/** The sum of all entries. It adds them in the order of their size, because floating-point sums depend on the order. */
+/**
+ * The sum of all entries. It adds them in the order of their size, because floating-point sums
+ * depend on the order.
+ */
 export const sumReducer: Reducer<number> = {
   name: 'sum',
   reduce: (entries) =>
@@ -105,20 +133,33 @@ export const sumReducer: Reducer<number> = {
       .reduce((sum, value) => sum + value, 0),
 }
 
-/** What all servers list together: each of them publishes an array, and the cluster state has each item once. */
+/**
+ * What all servers list together: each of them publishes an array, and the cluster state has each
+ * item once.
+ */
 export const unionReducer: {
   readonly name: string
   reduce<Item>(entries: Entries<readonly Item[]>): Item[]
 } = {
   name: 'union',
-  reduce: (entries) => [...new Map(entries.flatMap(({ value }) => value.map((item) => [JSON.stringify(item), item]))).values()],
+  reduce: (entries) => [
+    ...new Map(
+      entries.flatMap(({ value }) => value.map((item) => [JSON.stringify(item), item])),
+    ).values(),
+  ],
 }
 
 /** The largest entry. */
-export const maxReducer: Reducer<number> = { name: 'max', reduce: (entries) => Math.max(...valuesOf(entries)) }
+export const maxReducer: Reducer<number> = {
+  name: 'max',
+  reduce: (entries) => Math.max(...valuesOf(entries)),
+}
 
 /** The smallest entry. */
-export const minReducer: Reducer<number> = { name: 'min', reduce: (entries) => Math.min(...valuesOf(entries)) }
+export const minReducer: Reducer<number> = {
+  name: 'min',
+  reduce: (entries) => Math.min(...valuesOf(entries)),
+}
 
 /** The validator for channels of numbers. */
 export const isFiniteNumber = (value: unknown): value is number => Number.isFinite(value)

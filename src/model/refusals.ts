@@ -1,6 +1,7 @@
 /**
- * Applies the check and the reducer of a channel to what other nodes publish, and lists what these refuse. Both can throw for a value that
- * their author did not expect. Then this one value is left out, and everything else goes on.
+ * Applies the check and the reducer of a channel to what other nodes publish, and lists what these
+ * refuse. Both can throw for a value that their author did not expect. Then this one value is left
+ * out, and everything else goes on.
  */
 import { reducerOf, type AnyChannel } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
@@ -34,8 +35,8 @@ export class Refusals {
   }
 
   /**
-   * Combines the entries that count for a key. Undefined without any. If the reducer throws, the entries for which it throws also when they are
-   * alone are left out.
+   * Combines the entries that count for a key. Undefined without any. If the reducer throws, the
+   * entries for which it throws also when they are alone are left out.
    */
   reduce(key: string, entries: readonly Entry[]): unknown {
     if (this.#byReducer.size > 0) this.#byReducer.delete(key)
@@ -47,17 +48,22 @@ export class Refusals {
     }
   }
 
-  /** Of different values with the same time, the one that counts. If the reducer cannot tell, that of the highest entity ID. */
+  /**
+   * Of different values with the same time, the one that counts. If the reducer cannot tell, that
+   * of the highest entity ID.
+   */
   choose<Tied extends Entry>(key: string, tied: readonly Tied[]): Tied {
     const { result } = attempt(() => newestOf(reducerOf(this.channel, key), tied))
     return (result as Tied | undefined) ?? newestOf(latestReducer(), tied)
   }
 
   #reduceUsable(key: string, entries: readonly Entry[], error: string): unknown {
-    const reduce = (some: Entries<unknown>): Attempt => attempt(() => reducerOf(this.channel, key).reduce(some))
+    const reduce = (some: Entries<unknown>): Attempt =>
+      attempt(() => reducerOf(this.channel, key).reduce(some))
     const usable = entries.filter((entry) => reduce([entry]).error === undefined)
     const rest = isSome(usable) ? reduce(usable) : {}
-    const refused = rest.error === undefined ? entries.filter((entry) => !usable.includes(entry)) : entries
+    const refused =
+      rest.error === undefined ? entries.filter((entry) => !usable.includes(entry)) : entries
     const reason = `its reducer throws "${error}"`
     this.#byReducer.set(
       key,

@@ -1,21 +1,26 @@
 /**
- * The lasting keys of one channel, as a CRDT: the newest versions of each key, and the set of retired versions, which only grows.
+ * The lasting keys of one channel, as a CRDT: the newest versions of each key, and the set of
+ * retired versions, which only grows.
  *
- * Each write has a dot: its writer, which is one run of a node, and a serial number. A version that loses against another one is retired, and never
- * takes effect again. Retired dots are kept as ranges, so a million of them take one record. The absence of a version means nothing: any part of one
- * state can be merged into another one, and an empty disk deletes nothing.
+ * Each write has a dot: its writer, which is one run of a node, and a serial number. A version that
+ * loses against another one is retired, and never takes effect again. Retired dots are kept as
+ * ranges, so a million of them take one record. The absence of a version means nothing: any part of
+ * one state can be merged into another one, and an empty disk deletes nothing.
  *
- * A deletion is a version too, so it also defeats older writes that its node never saw. It can be forgotten, because its victims stay retired.
+ * A deletion is a version too, so it also defeats older writes that its node never saw. It can be
+ * forgotten, because its victims stay retired.
  *
- * The merge needs no definition of the channel, so every node can relay it. Different values with the same time are all kept for the reader.
+ * The merge needs no definition of the channel, so every node can relay it. Different values with
+ * the same time are all kept for the reader.
  */
 import { hash } from 'node:crypto'
 import type { EntityId } from './entity-id.ts'
 import type { Entry } from './reducer.ts'
 
 /**
- * What the entry of a lasting key has after its value and time. Releases up to 0.4 ignore it, and write none. The writer begins with the digits of
- * its entity ID. `ttlMs` is 0 for a value that does not expire, and `isBound` is 1 for one that ends with the run of its writer.
+ * What the entry of a lasting key has after its value and time. Releases up to 0.4 ignore it, and
+ * write none. The writer begins with the digits of its entity ID. `ttlMs` is 0 for a value that
+ * does not expire, and `isBound` is 1 for one that ends with the run of its writer.
  */
 export type Stamp = readonly [writer?: string, serial?: number, ttlMs?: number, isBound?: number]
 export type Range = readonly [writer: string, first: number, last: number]
@@ -29,7 +34,9 @@ export interface End {
 
 /** The value null is a deletion. */
 export interface Version extends Entry {
-  /** A version without a stamp has the empty writer, and a hash of its content as its serial number. */
+  /**
+   * A version without a stamp has the empty writer, and a hash of its content as its serial number.
+   */
   readonly writer: string
   readonly serial: number
   readonly ttlMs: number
@@ -39,7 +46,10 @@ export interface Version extends Entry {
   readonly hash: number
 }
 
-/** Some buckets of a state. Merge the versions before the ranges, so that no key is empty in between. */
+/**
+ * Some buckets of a state. Merge the versions before the ranges, so that no key is empty in
+ * between.
+ */
 export interface Delta {
   readonly versions: readonly (readonly [key: string, versions: readonly Version[]])[]
   readonly ranges: readonly Range[]
@@ -47,7 +57,10 @@ export interface Delta {
 
 /** A timer of Node.js runs for less than 25 days. */
 export const ttlMaxMs: number = 24 * 86_400_000
-/** Keys and ranges are spread over 64 groups of 64 buckets, each with a checksum. Two states are compared from the top. */
+/**
+ * Keys and ranges are spread over 64 groups of 64 buckets, each with a checksum. Two states are
+ * compared from the top.
+ */
 export const fanOut = 64
 /** Deletions are retired by their time, in one range of this writer. */
 const deleter = '-'
@@ -76,7 +89,10 @@ export class Registers {
   /** `onRange` reports that a range has begun or grown, or has become a part of another one. */
   constructor(public onRange: (range: Range, isKept: boolean) => void = () => {}) {}
 
-  /** Versions up to this time can have been forgotten. A new write must be later, or a copy of one of them could defeat it. */
+  /**
+   * Versions up to this time can have been forgotten. A new write must be later, or a copy of one
+   * of them could defeat it.
+   */
   get horizon(): number {
     return this.#retired.get(deleter)?.at(-1)?.[2] ?? Number.NEGATIVE_INFINITY
   }
@@ -90,7 +106,10 @@ export class Registers {
     for (const { versions } of this.#buckets.values()) yield* versions
   }
 
-  /** Returns whether the key has other versions than before. A retired version still defeats older ones. */
+  /**
+   * Returns whether the key has other versions than before. A retired version still defeats older
+   * ones.
+   */
   add(key: string, version: Version): boolean {
     const held = this.get(key)
     const rival = held.find((each) => rank(each, version) >= 0)
@@ -102,7 +121,10 @@ export class Registers {
     for (const loser of losers) this.#defeat(loser, version)
     const isRetired = this.#isRetired(version)
     if (isRetired && losers.length === 0) return false
-    this.#hold(key, [...held.filter((each) => !losers.includes(each)), ...(isRetired ? [] : [version])])
+    this.#hold(key, [
+      ...held.filter((each) => !losers.includes(each)),
+      ...(isRetired ? [] : [version]),
+    ])
     return true
   }
 
@@ -110,7 +132,10 @@ export class Registers {
   *retire(range: Range): Generator<string> {
     for (const [first, last] of this.#cover(range)) {
       for (const key of this.#keysIn(range[0], first, last)) {
-        const [held, kept] = [this.get(key), this.get(key).filter((version) => !this.#isRetired(version))]
+        const [held, kept] = [
+          this.get(key),
+          this.get(key).filter((version) => !this.#isRetired(version)),
+        ]
         if (kept.length === held.length) continue
         this.#hold(key, kept)
         yield key
@@ -118,22 +143,34 @@ export class Registers {
     }
   }
 
-  /** The ranges that forget all but the newest `count` of the deletions and of these expired versions. */
+  /**
+   * The ranges that forget all but the newest `count` of the deletions and of these expired
+   * versions.
+   */
   surplus(expired: ReadonlyMap<string, Version>, count: number): Range[] {
     if (this.#deletions.size + expired.size <= count) return []
-    const times = Float64Array.from([...this.#deletions.values(), ...Array.from(expired.values(), ({ time }) => time)]).sort()
+    const times = Float64Array.from([
+      ...this.#deletions.values(),
+      ...Array.from(expired.values(), ({ time }) => time),
+    ]).sort()
     const horizon = times.at(-count - 1)!
-    const dots = [...expired.values()].flatMap(({ writer, serial, time }): Range[] => (time <= horizon ? [[writer, serial, serial]] : []))
+    const dots = [...expired.values()].flatMap(({ writer, serial, time }): Range[] =>
+      time <= horizon ? [[writer, serial, serial]] : [],
+    )
     return [[deleter, -Number.MAX_VALUE, horizon], ...dots]
   }
 
   bucketSums(group: number): number[] {
-    return Array.from({ length: fanOut }, (_, bucket) => this.#buckets.get(group * fanOut + bucket)?.sum ?? 0)
+    return Array.from(
+      { length: fanOut },
+      (_, bucket) => this.#buckets.get(group * fanOut + bucket)?.sum ?? 0,
+    )
   }
 
   /**
-   * What a node may lack that has these bucket sums in some groups, and had the same as this state in all others at `mark`. The buckets that have
-   * changed since then are included, so that each retired version comes with the one that replaced it.
+   * What a node may lack that has these bucket sums in some groups, and had the same as this state
+   * in all others at `mark`. The buckets that have changed since then are included, so that each
+   * retired version comes with the one that replaced it.
    */
   delta(theirs: ReadonlyMap<number, readonly number[]>, mark: number): Delta {
     const [versions, ranges]: [Delta['versions'][number][], Range[]] = [[], []]
@@ -146,10 +183,17 @@ export class Registers {
     return { versions, ranges }
   }
 
-  /** Versions of earlier releases take a range each, so only a stamped one retires them. And a copy of the winner is no loser. */
+  /**
+   * Versions of earlier releases take a range each, so only a stamped one retires them. And a copy
+   * of the winner is no loser.
+   */
   #defeat(loser: Version, winner: Version): void {
-    const isCopy = loser.writer === '' ? loser.hash === winner.hash : loser.writer === winner.writer && loser.serial === winner.serial
-    if (loser.value !== null && !isCopy && loser.writer + winner.writer !== '') this.#cover([loser.writer, loser.serial, loser.serial])
+    const isCopy =
+      loser.writer === ''
+        ? loser.hash === winner.hash
+        : loser.writer === winner.writer && loser.serial === winner.serial
+    if (loser.value !== null && !isCopy && loser.writer + winner.writer !== '')
+      this.#cover([loser.writer, loser.serial, loser.serial])
   }
 
   #isRetired({ writer, serial, value, time }: Version): boolean {
@@ -166,7 +210,11 @@ export class Registers {
     while (end < ranges.length && ranges[end]![1] <= last + 1) end += 1
     const parts = ranges.slice(start, end)
     if (parts.some((part) => part[1] <= first && last <= part[2])) return []
-    const joined: Range = [writer, Math.min(first, parts[0]?.[1] ?? first), Math.max(last, parts.at(-1)?.[2] ?? last)]
+    const joined: Range = [
+      writer,
+      Math.min(first, parts[0]?.[1] ?? first),
+      Math.max(last, parts.at(-1)?.[2] ?? last),
+    ]
     ranges.splice(start, parts.length, joined)
     for (const range of [...parts, joined]) {
       const bucket = this.#change(bucketOf(`${writer} ${range[1]}`), fnv(range.join()))
@@ -179,10 +227,15 @@ export class Registers {
 
   /** At least the keys that have a version with one of these dots. */
   *#keysIn(writer: string, first: number, last: number): Generator<string> {
-    if (writer === deleter) return yield* [...this.#deletions].flatMap(([key, time]) => (time <= this.horizon ? key : []))
+    if (writer === deleter)
+      return yield* [...this.#deletions].flatMap(([key, time]) => (time <= this.horizon ? key : []))
     const keys = this.#keys.get(writer) ?? new Map<number, string>()
-    if (last - first >= keys.size) return yield* [...keys].flatMap(([serial, key]) => (first <= serial && serial <= last ? key : []))
-    for (let serial = first; serial <= last; serial += 1) if (keys.has(serial)) yield keys.get(serial)!
+    if (last - first >= keys.size)
+      return yield* [...keys].flatMap(([serial, key]) =>
+        first <= serial && serial <= last ? key : [],
+      )
+    for (let serial = first; serial <= last; serial += 1)
+      if (keys.has(serial)) yield keys.get(serial)!
   }
 
   #hold(key: string, versions: readonly Version[]): void {
@@ -197,24 +250,46 @@ export class Registers {
     }
     for (const { writer, serial, value, time } of versions) {
       if (value === null) this.#deletions.set(key, time)
-      else this.#keys.set(writer, (this.#keys.get(writer) ?? new Map<number, string>()).set(serial, key))
+      else
+        this.#keys.set(
+          writer,
+          (this.#keys.get(writer) ?? new Map<number, string>()).set(serial, key),
+        )
     }
   }
 
   #change(number: number, difference: number): Bucket {
-    const bucket = this.#buckets.get(number) ?? { versions: new Map(), ranges: new Set(), sum: 0, mark: 0 }
+    const bucket = this.#buckets.get(number) ?? {
+      versions: new Map(),
+      ranges: new Set(),
+      sum: 0,
+      mark: 0,
+    }
     this.#buckets.set(number, bucket)
-    ;[bucket.sum, this.sum, bucket.mark] = [(bucket.sum ^ difference) >>> 0, (this.sum ^ difference) >>> 0, (this.mark += 1)]
+    ;[bucket.sum, this.sum, bucket.mark] = [
+      (bucket.sum ^ difference) >>> 0,
+      (this.sum ^ difference) >>> 0,
+      (this.mark += 1),
+    ]
     this.groups[Math.floor(number / fanOut)]! ^= difference
     return bucket
   }
 }
 
-/** Other nodes wrote the stamp, so it can be anything. `endOf` gets the time to live of a version that has one. */
-export function versionOf(key: string, entity: EntityId, stored: readonly unknown[], endOf: (ttlMs: number) => End): Version {
+/**
+ * Other nodes wrote the stamp, so it can be anything. `endOf` gets the time to live of a version
+ * that has one.
+ */
+export function versionOf(
+  key: string,
+  entity: EntityId,
+  stored: readonly unknown[],
+  endOf: (ttlMs: number) => End,
+): Version {
   const [value, time, writer, serial, ttl, isBound] = stored as readonly [unknown, number, ...Stamp]
   const digest = hash('sha1', JSON.stringify([key, value, time, entity]), 'buffer')
-  const isStamped = typeof writer === 'string' && writer.length > deleter.length && Number.isSafeInteger(serial)
+  const isStamped =
+    typeof writer === 'string' && writer.length > deleter.length && Number.isSafeInteger(serial)
   const ttlMs = isStamped && value !== null && Number.isFinite(ttl) ? Math.max(0, ttl!) : 0
   return {
     entity,
@@ -230,17 +305,37 @@ export function versionOf(key: string, entity: EntityId, stored: readonly unknow
 }
 
 /** The shortest form. */
-export const stampOf = ({ writer, serial, ttlMs, isBound }: Pick<Version, 'writer' | 'serial' | 'ttlMs' | 'isBound'>): Stamp =>
-  writer === '' ? [] : isBound ? [writer, serial, ttlMs, 1] : ttlMs > 0 ? [writer, serial, ttlMs] : [writer, serial]
+export const stampOf = ({
+  writer,
+  serial,
+  ttlMs,
+  isBound,
+}: Pick<Version, 'writer' | 'serial' | 'ttlMs' | 'isBound'>): Stamp =>
+  writer === ''
+    ? []
+    : isBound
+      ? [writer, serial, ttlMs, 1]
+      : ttlMs > 0
+        ? [writer, serial, ttlMs]
+        : [writer, serial]
 
-/** Positive if `a` defeats `b`, and 0 if they are the same. NaN for different values with the same time, of which the reader's reducer chooses. */
+/**
+ * Positive if `a` defeats `b`, and 0 if they are the same. NaN for different values with the same
+ * time, of which the reader's reducer chooses.
+ */
 function rank(a: Version, b: Version): number {
   if (a.time !== b.time) return a.time - b.time
   if (a.value === null ? b.value !== null : b.value === null) return a.value === null ? -1 : 1
   if (a.hash !== b.hash && JSON.stringify(a.value) !== JSON.stringify(b.value)) return Number.NaN
-  // As in earlier releases, the higher entity ID wins. One write can arrive under several, and with or without an estimated end.
+  // As in earlier releases, the higher entity ID wins. One write can arrive under several, and with
+  // or without an estimated end.
   const [first, second] = [a.writer || digitsOf(a.entity), b.writer || digitsOf(b.entity)]
-  return order(first, second) || a.serial - b.serial || order(a.entity, b.entity) || Number(isEstimate(b)) - Number(isEstimate(a))
+  return (
+    order(first, second) ||
+    a.serial - b.serial ||
+    order(a.entity, b.entity) ||
+    Number(isEstimate(b)) - Number(isEstimate(a))
+  )
 }
 
 export const digitsOf = (entity: EntityId): string => entity.replaceAll(':', '')
@@ -248,14 +343,19 @@ const isEstimate = ({ end }: Version): boolean => end?.latestAt !== undefined
 const order = (a: string, b: string): number => Number(a > b) - Number(a < b)
 
 const sumOf = (versions: readonly Version[]): number =>
-  versions.reduce((sum, version) => sum ^ fnv(`${version.hash} ${version.writer} ${version.serial} ${isEstimate(version)}`), 0)
+  versions.reduce(
+    (sum, version) =>
+      sum ^ fnv(`${version.hash} ${version.writer} ${version.serial} ${isEstimate(version)}`),
+    0,
+  )
 
 const bucketOf = (text: string): number => fnv(text) % (fanOut * fanOut)
 
 /** The hash FNV-1a, mixed once more so that its low bits depend on all of the text. */
 function fnv(text: string): number {
   let bits = 0x811c9dc5
-  for (let index = 0; index < text.length; index += 1) bits = Math.imul(bits ^ text.charCodeAt(index), 0x01000193)
+  for (let index = 0; index < text.length; index += 1)
+    bits = Math.imul(bits ^ text.charCodeAt(index), 0x01000193)
   bits = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b)
   return (bits ^ (bits >>> 13)) >>> 0
 }

@@ -5,8 +5,9 @@ import { seededRandom } from './virtual-clock.ts'
 import { entityIdOf } from './virtual-cluster.ts'
 
 /**
- * Checks that a reducer can be used in a cluster: that it gives the same plain data for the same entries, and does not change them. It tries
- * random entries with the values that `value` returns. A failure names the entries and the seed.
+ * Checks that a reducer can be used in a cluster: that it gives the same plain data for the same
+ * entries, and does not change them. It tries random entries with the values that `value` returns.
+ * A failure names the entries and the seed.
  *
  * @example
  * ```ts
@@ -25,13 +26,21 @@ export function assertReducerLaws<Value, Summary>(
   for (let run = 0; run < runs; run += 1) {
     const count = 1 + Math.floor(random() * 5)
     const entries = Array.from({ length: count }, (_, index): Entry<Value> => {
-      return Object.freeze({ entity: entityIdOf(index + 1), value: value(random), time: Math.floor(random() * 5) })
+      return Object.freeze({
+        entity: entityIdOf(index + 1),
+        value: value(random),
+        time: Math.floor(random() * 5),
+      })
     }) as unknown as Entries<Value>
     const text = JSON.stringify(entries)
     const fault = (what: string): string => `${reducer.name}: ${what} for ${text} (seed ${seed})`
     const result = reducer.reduce(entries)
     assert.deepEqual(reducer.reduce(entries), result, fault('the second result differs'))
-    assert.deepEqual(JSON.parse(JSON.stringify(result)), result, fault('the result is not plain data'))
+    assert.deepEqual(
+      JSON.parse(JSON.stringify(result)),
+      result,
+      fault('the result is not plain data'),
+    )
     assert.equal(JSON.stringify(entries), text, fault('it changed the entries'))
   }
 }

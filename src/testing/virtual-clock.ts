@@ -8,9 +8,13 @@ interface Task {
   run: (() => void) | undefined
 }
 
-const isBefore = (a: Task, b: Task): boolean => a.atMs < b.atMs || (a.atMs === b.atMs && a.number < b.number)
+const isBefore = (a: Task, b: Task): boolean =>
+  a.atMs < b.atMs || (a.atMs === b.atMs && a.number < b.number)
 
-/** Random numbers from 0 to 1. The same seed gives the same numbers on every machine (Mulberry32). Do not use them for secrets. */
+/**
+ * Random numbers from 0 to 1. The same seed gives the same numbers on every machine (Mulberry32).
+ * Do not use them for secrets.
+ */
 export function seededRandom(seed: number): () => number {
   let state = seed
   return () => {
@@ -48,9 +52,17 @@ export class VirtualClock implements Clock {
   }
 
   after(delayMs: number, run: () => void): Cancel {
-    const task: Task = { atMs: this.#nowMs + Math.max(0, delayMs), number: (this.#taskCount += 1), run }
+    const task: Task = {
+      atMs: this.#nowMs + Math.max(0, delayMs),
+      number: (this.#taskCount += 1),
+      run,
+    }
     let index = this.#tasks.length
-    for (let parent = (index - 1) >> 1; index > 0 && isBefore(task, this.#tasks[parent]!); parent = (index - 1) >> 1) {
+    for (
+      let parent = (index - 1) >> 1;
+      index > 0 && isBefore(task, this.#tasks[parent]!);
+      parent = (index - 1) >> 1
+    ) {
       this.#tasks[index] = this.#tasks[parent]!
       index = parent
     }
@@ -79,7 +91,8 @@ export class VirtualClock implements Clock {
     let index = 0
     for (;;) {
       let child = 2 * index + 1
-      if (child + 1 < this.#tasks.length && isBefore(this.#tasks[child + 1]!, this.#tasks[child]!)) child += 1
+      if (child + 1 < this.#tasks.length && isBefore(this.#tasks[child + 1]!, this.#tasks[child]!))
+        child += 1
       if (child >= this.#tasks.length || isBefore(last, this.#tasks[child]!)) break
       this.#tasks[index] = this.#tasks[child]!
       index = child

@@ -22,8 +22,9 @@ export const entityIdOf = (number: number): string =>
   `02:00:00:00:${(number >> 8).toString(16).padStart(2, '0')}:${(number & 255).toString(16).padStart(2, '0')}`
 
 /**
- * A cluster in one process and in virtual time: real nodes on a virtual network. Time passes only when the test advances it, so hours pass in
- * milliseconds. Servers are named `server1`, `server2` and so on. The same seed gives the same run.
+ * A cluster in one process and in virtual time: real nodes on a virtual network. Time passes only
+ * when the test advances it, so hours pass in milliseconds. Servers are named `server1`, `server2`
+ * and so on. The same seed gives the same run.
  *
  * @example
  * ```ts
@@ -55,7 +56,10 @@ export class VirtualCluster {
   async add(count: number, options: NodeOptions = {}): Promise<VirtualServer[]> {
     const added = Array.from({ length: count }, (_, index) => {
       const number = this.servers.length + index + 1
-      return new VirtualServer(this, `server${number}`, { entityId: entityIdOf(number), ...options })
+      return new VirtualServer(this, `server${number}`, {
+        entityId: entityIdOf(number),
+        ...options,
+      })
     })
     this.servers.push(...added)
     for (const server of added) await server.start()
@@ -67,7 +71,10 @@ export class VirtualCluster {
     await this.clock.advance(ms)
   }
 
-  /** Lets time pass until the condition holds. Returns how long it took, or undefined when it did not hold within the limit. */
+  /**
+   * Lets time pass until the condition holds. Returns how long it took, or undefined when it did
+   * not hold within the limit.
+   */
   async until(condition: () => boolean, limitMs: number, stepMs = 1): Promise<number | undefined> {
     const startMs = this.clock.now()
     while (!condition()) {
@@ -102,9 +109,15 @@ export class VirtualServer {
   readonly disk = new Map<string, unknown>()
   /** The error of its clock. */
   clockOffsetMs = 0
-  /** How long it works between two readings of its clock. With more than 0 it does long work in steps, as a real machine does. */
+  /**
+   * How long it works between two readings of its clock. With more than 0 it does long work in
+   * steps, as a real machine does.
+   */
   workMs = 0
-  /** Its next node has the key of the last one, as on a virtual machine that was restored from a snapshot with its memory. */
+  /**
+   * Its next node has the key of the last one, as on a virtual machine that was restored from a
+   * snapshot with its memory.
+   */
   isSetBack = false
   node: Node
   /** @internal */
@@ -133,7 +146,10 @@ export class VirtualServer {
     await this.cluster.letRun(this.node.stop(options))
   }
 
-  /** Crashes the node like kill -9, or like a power failure: then its connections stay open at the other ends. */
+  /**
+   * Crashes the node like kill -9, or like a power failure: then its connections stay open at the
+   * other ends.
+   */
   kill({ power = false }: { readonly power?: boolean } = {}): void {
     this.network.kill(power)
   }
@@ -146,7 +162,9 @@ export class VirtualServer {
       clock: network.clock(this),
       network: () => network,
       storage: async () => this.#storage(),
-      identity: () => (this.#identity = (this.isSetBack ? this.#identity : undefined) ?? virtualIdentity(this.cluster.random)),
+      identity: () =>
+        (this.#identity =
+          (this.isSetBack ? this.#identity : undefined) ?? virtualIdentity(this.cluster.random)),
       ...this.options,
     })
   }
@@ -154,7 +172,10 @@ export class VirtualServer {
   #storage(): Storage {
     return {
       read: async () => new Map(structuredClone(this.disk)),
-      write: async (name, value) => void (value === undefined ? this.disk.delete(name) : this.disk.set(name, structuredClone(value))),
+      write: async (name, value) =>
+        void (value === undefined
+          ? this.disk.delete(name)
+          : this.disk.set(name, structuredClone(value))),
       close: async () => {},
     }
   }
@@ -163,7 +184,8 @@ export class VirtualServer {
 /** Signatures that are good enough for a test, at a hundredth of the cost of real ones. */
 function virtualIdentity(random: () => number): Identity {
   const peerId = `peer-${Math.floor(random() * 2 ** 32).toString(36)}`
-  const signature = (by: string, data: Uint8Array): Uint8Array => createHash('md5').update(by).update(data).digest()
+  const signature = (by: string, data: Uint8Array): Uint8Array =>
+    createHash('md5').update(by).update(data).digest()
   return {
     peerId,
     key: new Uint8Array(),

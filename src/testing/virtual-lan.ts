@@ -21,8 +21,8 @@ export interface Station {
 }
 
 /**
- * The network of a virtual cluster. Connections deliver messages in order or lose them. A partition stops messages at once, and each end notices it at
- * another time.
+ * The network of a virtual cluster. Connections deliver messages in order or lose them. A partition
+ * stops messages at once, and each end notices it at another time.
  */
 export class VirtualLan {
   readonly #hosts = new Map<string, VirtualHost>()
@@ -35,9 +35,14 @@ export class VirtualLan {
   #messageCount = 0
   /** When the loss or a partition changed last. */
   changedAt = 0
-  /** @internal Without forwarding, a published message reaches only the neighbours of its author. */
+  /**
+   * @internal Without forwarding, a published message reaches only the neighbours of its author.
+   */
   isForwarding = true
-  /** @internal Gossipsub grafts peers until its mesh has so many, and forwards on the links that either end has grafted. */
+  /**
+   * @internal Gossipsub grafts peers until its mesh has so many, and forwards on the links that
+   * either end has grafted.
+   */
   meshSize = 6
 
   constructor(
@@ -46,8 +51,9 @@ export class VirtualLan {
   ) {}
 
   /**
-   * Makes these hosts a site behind a WAN link. Call it before they start. Multicast does not cross the link, so one side needs the option `peers`, such
-   * as `['server1']`. All other hosts stay on one network.
+   * Makes these hosts a site behind a WAN link. Call it before they start. Multicast does not cross
+   * the link, so one side needs the option `peers`, such as `['server1']`. All other hosts stay on
+   * one network.
    */
   line(hosts: readonly string[], options: LineOptions = {}): VirtualLine {
     const line = new VirtualLine(options)
@@ -58,34 +64,56 @@ export class VirtualLan {
   /** @internal Empty within a site. */
   route(from: string, to: string): Route {
     const [up, down] = [this.#lines.get(from), this.#lines.get(to)]
-    return up === down ? [] : [...(up === undefined ? [] : [[up, 'up'] as const]), ...(down === undefined ? [] : [[down, 'down'] as const])]
+    return up === down
+      ? []
+      : [
+          ...(up === undefined ? [] : [[up, 'up'] as const]),
+          ...(down === undefined ? [] : [[down, 'down'] as const]),
+        ]
   }
 
-  /** Drops all packets between two hosts. With `oneWay`, packets from `b` still reach `a`, until the connection times out. */
+  /**
+   * Drops all packets between two hosts. With `oneWay`, packets from `b` still reach `a`, until the
+   * connection times out.
+   */
   cut(a: string, b: string, { oneWay = false }: { readonly oneWay?: boolean } = {}): void {
     this.changedAt = this.clock.now()
     this.#cuts.add(pathOf(a, b))
     if (!oneWay) this.#cuts.add(pathOf(b, a))
     const [one, other] = [this.host(a).network, this.host(b).network]
     if (one === undefined || other === undefined || this.route(a, b).length > 0) return
-    this.clock.after(this.random() * noticeMs, () => this.isCut(a, b) && this.host(a).run(() => one.lose(other)))
-    this.clock.after(this.random() * noticeMs, () => this.isCut(a, b) && this.host(b).run(() => other.lose(one)))
+    this.clock.after(
+      this.random() * noticeMs,
+      () => this.isCut(a, b) && this.host(a).run(() => one.lose(other)),
+    )
+    this.clock.after(
+      this.random() * noticeMs,
+      () => this.isCut(a, b) && this.host(b).run(() => other.lose(one)),
+    )
   }
 
-  /** Drops all packets between the groups. Hosts that are not named form another group. Throws `invalid-argument` for an unknown name. */
+  /**
+   * Drops all packets between the groups. Hosts that are not named form another group. Throws
+   * `invalid-argument` for an unknown name.
+   */
   partition(...groups: readonly (readonly string[])[]): void {
     const groupOf = (name: string): number => groups.findIndex((group) => group.includes(name))
     const names = [...this.#hosts.keys()]
     const unknown = groups.flat().filter((name) => !this.#hosts.has(name))
-    if (unknown.length > 0) throw invalid(`there is no server ${unknown.map(String).join(', ')}: the servers are ${names.join(', ')}`)
-    for (const a of names) for (const b of names) if (a < b && groupOf(a) !== groupOf(b)) this.cut(a, b)
+    if (unknown.length > 0)
+      throw invalid(
+        `there is no server ${unknown.map(String).join(', ')}: the servers are ${names.join(', ')}`,
+      )
+    for (const a of names)
+      for (const b of names) if (a < b && groupOf(a) !== groupOf(b)) this.cut(a, b)
   }
 
   /** Ends all partitions. */
   heal(): void {
     this.changedAt = this.clock.now()
     this.#cuts.clear()
-    for (const { network } of this.#hosts.values()) if (network !== undefined) this.announce(network)
+    for (const { network } of this.#hosts.values())
+      if (network !== undefined) this.announce(network)
   }
 
   isCut(a: string, b: string): boolean {
@@ -97,7 +125,10 @@ export class VirtualLan {
     return this.#cuts.size > 0 && this.#cuts.has(pathOf(from, to))
   }
 
-  /** From now on one host cannot open connections to another. Open ones stay, and `heal` does not change it. */
+  /**
+   * From now on one host cannot open connections to another. Open ones stay, and `heal` does not
+   * change it.
+   */
   firewall(from: string, to: string): void {
     this.#firewalls.add(pathOf(from, to))
   }
@@ -107,7 +138,10 @@ export class VirtualLan {
     return this.#firewalls.size > 0 && this.#firewalls.has(pathOf(from, to))
   }
 
-  /** The share of packets that are lost, from 0 to 1. A published message is lost with its packet, and everything else arrives later. */
+  /**
+   * The share of packets that are lost, from 0 to 1. A published message is lost with its packet,
+   * and everything else arrives later.
+   */
   get loss(): number {
     return this.#loss
   }
@@ -138,16 +172,24 @@ export class VirtualLan {
     for (const { network: other } of this.#hosts.values()) {
       if (other === undefined || other === network || this.isCut(network.name, other.name)) continue
       if (this.route(network.name, other.name).length > 0) continue
-      this.deliver(network, other, () => other.handlers?.onDiscover(network.peer, network.addresses()))
-      this.deliver(other, network, () => network.handlers?.onDiscover(other.peer, other.addresses()))
+      this.deliver(network, other, () =>
+        other.handlers?.onDiscover(network.peer, network.addresses()),
+      )
+      this.deliver(other, network, () =>
+        network.handlers?.onDiscover(other.peer, other.addresses()),
+      )
     }
   }
 
   /** @internal With `onLost` it is sent again after a short cut, as TCP does. */
   deliver(from: Station, to: Station, arrive: () => void, onLost?: () => void): void {
     const path = pathOf(from.name, to.name)
-    const lateMs = onLost !== undefined && this.#loss > 0 && this.random() < this.#loss ? repeatMs : 0
-    const at = Math.max(this.#deliveries.get(path) ?? 0, this.clock.now() + lateMs + 0.2 + this.random() * (this.#loss > 0 ? 20 : 2))
+    const lateMs =
+      onLost !== undefined && this.#loss > 0 && this.random() < this.#loss ? repeatMs : 0
+    const at = Math.max(
+      this.#deliveries.get(path) ?? 0,
+      this.clock.now() + lateMs + 0.2 + this.random() * (this.#loss > 0 ? 20 : 2),
+    )
     this.#deliveries.set(path, at)
     const send = (): void => {
       if (!this.drops(from.name, to.name)) return this.host(to.name).run(arrive)

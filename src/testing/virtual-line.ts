@@ -1,4 +1,7 @@
-/** The line of a virtual site, and TCP over it: delay, a rate with a buffer, and outages after which lost packets are sent again ever later. */
+/**
+ * The line of a virtual site, and TCP over it: delay, a rate with a buffer, and outages after which
+ * lost packets are sent again ever later.
+ */
 import type { VirtualClock } from './virtual-clock.ts'
 
 export interface LineOptions {
@@ -48,8 +51,18 @@ export class VirtualLine {
   readonly #bufferMs: number
   readonly #busyUntil = { up: 0, down: 0 }
 
-  constructor({ roundTripMs = 40, kbitPerSecond = Number.POSITIVE_INFINITY, bufferMs = 300, nat = false }: LineOptions) {
-    ;[this.roundTripMs, this.nat, this.#bytesPerMs, this.#bufferMs] = [roundTripMs, nat, kbitPerSecond / 8, bufferMs]
+  constructor({
+    roundTripMs = 40,
+    kbitPerSecond = Number.POSITIVE_INFINITY,
+    bufferMs = 300,
+    nat = false,
+  }: LineOptions) {
+    ;[this.roundTripMs, this.nat, this.#bytesPerMs, this.#bufferMs] = [
+      roundTripMs,
+      nat,
+      kbitPerSecond / 8,
+      bufferMs,
+    ]
   }
 
   /** @internal From when on the buffer has room for a packet. */
@@ -61,7 +74,12 @@ export class VirtualLine {
   carry(way: Way, bytes: number, now: number): number {
     this.bytes += bytes
     this.#busyUntil[way] = Math.max(now, this.#busyUntil[way]) + bytes / this.#bytesPerMs
-    return this.#busyUntil[way] - now + (this.roundTripMs + this.delayMs) / 2 + (this.isFull && way === 'up' ? this.#bufferMs : 0)
+    return (
+      this.#busyUntil[way] -
+      now +
+      (this.roundTripMs + this.delayMs) / 2 +
+      (this.isFull && way === 'up' ? this.#bufferMs : 0)
+    )
   }
 }
 
@@ -74,7 +92,10 @@ interface Packet {
   readonly arrive: () => void
 }
 
-/** @internal One direction of a TCP connection over lines. All arrives in order, until the pipe is closed. */
+/**
+ * @internal One direction of a TCP connection over lines. All arrives in order, until the pipe is
+ * closed.
+ */
 export class Pipe {
   /** Packets that have not arrived. The first `#sentCount` of them are on their way. */
   #packets: Packet[] = []
@@ -111,7 +132,10 @@ export class Pipe {
       if (roomAt > now + 0.001) return this.#wait(roomAt - now)
       const bytes = this.#packets[this.#sentCount]!.bytes + packet.headerBytes
       this.#sentCount += 1
-      this.#arrivesAt = Math.max(this.#arrivesAt, now + this.route.reduce((ms, [line, way]) => ms + line.carry(way, bytes, now), 0))
+      this.#arrivesAt = Math.max(
+        this.#arrivesAt,
+        now + this.route.reduce((ms, [line, way]) => ms + line.carry(way, bytes, now), 0),
+      )
       const round = this.#round
       this.clock.after(this.#arrivesAt - now, () => round === this.#round && this.#arrive())
     }
@@ -120,7 +144,12 @@ export class Pipe {
   #arrive(): void {
     if (this.isCut() || this.route.some(([line]) => line.isOut)) {
       const roundTripMs = this.route.reduce((ms, [line]) => ms + line.roundTripMs + line.delayMs, 0)
-      ;[this.#sentCount, this.#arrivesAt, this.#round, this.#losses] = [0, 0, this.#round + 1, this.#losses + 1]
+      ;[this.#sentCount, this.#arrivesAt, this.#round, this.#losses] = [
+        0,
+        0,
+        this.#round + 1,
+        this.#losses + 1,
+      ]
       return this.#wait((roundTripMs + repeatMs) * 2 ** (this.#losses - 1))
     }
     const { arrive } = this.#packets.shift()!

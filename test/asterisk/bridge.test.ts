@@ -26,7 +26,12 @@ test.concurrent('each report of a mailbox reaches the others, under its own name
   ] as const)
     a.asterisk.setMailbox('bunny-rabbit', fresh, old)
   await until(() => b.asterisk.heard.length === 4)
-  expect(b.asterisk.heard).toEqual(['bunny-rabbit 2/0', 'bunny-rabbit 1/1', 'bunny-rabbit 0/2', 'bunny-rabbit 0/0'])
+  expect(b.asterisk.heard).toEqual([
+    'bunny-rabbit 2/0',
+    'bunny-rabbit 1/1',
+    'bunny-rabbit 0/2',
+    'bunny-rabbit 0/0',
+  ])
 })
 
 test.concurrent('events that Asterisk does not keep, and lamps that it makes from mailboxes, are not exchanged', async (t) => {
@@ -42,13 +47,17 @@ test.concurrent('when an Asterisk dies, its lamps go off on the others within 5 
   const [a, b] = await startServers(t, 2)
   a.asterisk.set('Custom:a', 'INUSE')
   b.asterisk.set('Custom:b', 'BUSY')
-  await until(() => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY')
+  await until(
+    () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY',
+  )
   const asked = a.asterisk.refreshes['asterisk-devicestate']
   a.asterisk.kill()
   await until(() => b.asterisk.device('Custom:a') === 'UNKNOWN', 5000)
   expect(a.bridge.status()).toMatchObject({ connected: false, devices: 0 })
   await a.asterisk.start(1000)
-  await until(() => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY')
+  await until(
+    () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY',
+  )
   expect(a.bridge.status()).toMatchObject({ connected: true, problems: [] })
   // An Asterisk that starts reports all its devices without being asked.
   expect(a.asterisk.refreshes['asterisk-devicestate']).toBe(asked)
@@ -62,16 +71,25 @@ test.concurrent('an Asterisk whose SIP port was changed shares its lamps as befo
   await moved.start()
   moved.set('Custom:a', 'INUSE')
   b.asterisk.set('Custom:b', 'BUSY')
-  await until(() => b.asterisk.device('Custom:a') === 'INUSE' && moved.device('Custom:b') === 'BUSY')
-  expect(a.bridge.status()).toMatchObject({ asterisk: `127.0.0.1:${moved.port}`, connected: true, problems: [] })
+  await until(
+    () => b.asterisk.device('Custom:a') === 'INUSE' && moved.device('Custom:b') === 'BUSY',
+  )
+  expect(a.bridge.status()).toMatchObject({
+    asterisk: `127.0.0.1:${moved.port}`,
+    connected: true,
+    problems: [],
+  })
 })
 
 test.concurrent('a node that returns within 5 s switches off no lamp, neither on other servers nor on its own', async (t) => {
   const [a, b] = await startServers(t, 2)
   a.asterisk.set('Custom:a', 'INUSE')
   b.asterisk.set('Custom:b', 'INUSE')
-  await until(() => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE')
-  const areOn = (): boolean => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE'
+  await until(
+    () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE',
+  )
+  const areOn = (): boolean =>
+    b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE'
   const before = { ...a.asterisk.refreshes }
   const restart = (async () => {
     await a.stopNode({ returns: true })
@@ -110,13 +128,21 @@ test.concurrent('in observe mode, Asterisk is told nothing', async (t) => {
   const [a, b] = await startServers(t, 2, { mode: 'observe' })
   a.asterisk.set('Custom:a', 'INUSE')
   a.asterisk.setMailbox('100@default', 1)
-  await until(() => b.node.get('device_state', 'Custom:a') === 'INUSE' && b.node.get('mwi', '100@default') !== undefined)
+  await until(
+    () =>
+      b.node.get('device_state', 'Custom:a') === 'INUSE' &&
+      b.node.get('mwi', '100@default') !== undefined,
+  )
   await pass(500)
   expect(b.asterisk.heard).toEqual([])
 })
 
 test.concurrent('filters choose what is taken from Asterisk and what it is told', async (t) => {
-  const [a, b] = await startServers(t, 2, { devicesIn: /^custom:/i, devicesOut: /b$/, mailboxesIn: /@default$/ })
+  const [a, b] = await startServers(t, 2, {
+    devicesIn: /^custom:/i,
+    devicesOut: /b$/,
+    mailboxesIn: /@default$/,
+  })
   for (const device of ['PJSIP/b', 'Custom:a', 'Custom:b']) a.asterisk.set(device, 'INUSE')
   for (const mailbox of ['1@other', '1@default']) a.asterisk.setMailbox(mailbox, 1)
   await until(() => b.asterisk.isWaiting('1@default') && b.asterisk.device('Custom:b') === 'INUSE')
@@ -133,7 +159,9 @@ test.concurrent('the node takes the entity ID of its Asterisk; another one that 
   await a.startNode({ entityId: '02:00:00:00:00:09', entityFixed: true })
   await until(() => a.bridge.status().problems.length > 0)
   const [problem] = a.bridge.status().problems
-  expect(problem).toContain('Asterisk has the entity ID 02:00:00:00:00:01 and this node has 02:00:00:00:00:09')
+  expect(problem).toContain(
+    'Asterisk has the entity ID 02:00:00:00:00:01 and this node has 02:00:00:00:00:09',
+  )
   expect(a.warnings).toContain(`asterisk: ${problem}`)
   expect(a.node.get('device_state', 'Custom:a')).toBeUndefined()
 })
@@ -145,7 +173,10 @@ test.concurrent('an Asterisk that does not answer is reported within 10 s, with 
   expect(a.warnings[0]).toMatch(
     `Asterisk does not answer at 127.0.0.1:${a.asterisk.port}. If it runs, its pjsip transport has another address: run "lampfield asterisk setup"`,
   )
-  expect(a.bridge.status()).toMatchObject({ connected: false, problems: [expect.stringContaining('does not answer')] })
+  expect(a.bridge.status()).toMatchObject({
+    connected: false,
+    problems: [expect.stringContaining('does not answer')],
+  })
   expect(a.bridge.counts()).toMatchObject({ asterisk_problems: 1 })
 })
 
@@ -157,18 +188,26 @@ test.concurrent('an Asterisk without the configuration is reported, and works as
   a.asterisk.status = 401
   await a.asterisk.start()
   await until(() => a.bridge.status().problems.length > 0)
-  expect(a.bridge.status().problems).toEqual([expect.stringMatching(/refuses this node \(401 .*\): run "lampfield asterisk setup"/)])
+  expect(a.bridge.status().problems).toEqual([
+    expect.stringMatching(/refuses this node \(401 .*\): run "lampfield asterisk setup"/),
+  ])
   a.asterisk.status = undefined
   a.asterisk.reload()
-  await until(() => a.asterisk.device('Custom:b') === 'INUSE' && b.asterisk.device('Custom:a') === 'INUSE')
+  await until(
+    () => a.asterisk.device('Custom:b') === 'INUSE' && b.asterisk.device('Custom:a') === 'INUSE',
+  )
   await until(() => a.bridge.status().problems.length === 0)
 })
 
 test.concurrent('the first server of a cluster sees at once that its Asterisk refuses it, also after a quick restart of Asterisk', async (t) => {
   const [a] = await startServers(t, 1)
   a.asterisk.setMailbox('100@default', 1)
-  const isRefused = (): boolean => a.bridge.status().problems.some((problem) => problem.includes('refuses this node (403'))
-  const restart = async (status: number | undefined, publishes = status === undefined): Promise<void> => {
+  const isRefused = (): boolean =>
+    a.bridge.status().problems.some((problem) => problem.includes('refuses this node (403'))
+  const restart = async (
+    status: number | undefined,
+    publishes = status === undefined,
+  ): Promise<void> => {
     a.asterisk.kill()
     a.asterisk.status = status
     await a.asterisk.start()
@@ -204,8 +243,18 @@ test.concurrent('requests from other hosts are refused', async (t) => {
   const [a] = await startServers(t, 1)
   const headers = ['via', 'from', 'to', 'call-id', 'cseq'].map((name) => [name, 'x'] as const)
   const publish = (host: string): void => {
-    const body = { type: 'devicestate', device: `Custom:${host}`, state: 'INUSE', cachable: 1, eid: a.asterisk.eid }
-    const text = formatSip('PUBLISH sip:lampfield@127.0.0.1 SIP/2.0', [...headers, ['event', 'asterisk-devicestate']], JSON.stringify(body))
+    const body = {
+      type: 'devicestate',
+      device: `Custom:${host}`,
+      state: 'INUSE',
+      cachable: 1,
+      eid: a.asterisk.eid,
+    }
+    const text = formatSip(
+      'PUBLISH sip:lampfield@127.0.0.1 SIP/2.0',
+      [...headers, ['event', 'asterisk-devicestate']],
+      JSON.stringify(body),
+    )
     const socket = createSocket('udp4').bind(0, host)
     socket.send(text, a.settings.sipListen.port, '127.0.0.1', () => socket.close())
   }
@@ -246,7 +295,8 @@ test.concurrent('a name that the node cannot keep is answered, so that Asterisk 
 
 test.concurrent('a device with the rule `latest` can be set on one Asterisk and cleared on another', async (t) => {
   const [a, b, c] = await startServers(t, 3)
-  const areAll = (state: string): boolean => [a, b, c].every(({ asterisk }) => asterisk.device('Custom:night') === state)
+  const areAll = (state: string): boolean =>
+    [a, b, c].every(({ asterisk }) => asterisk.device('Custom:night') === state)
   a.asterisk.set('Custom:night', 'INUSE')
   await until(() => areAll('INUSE'))
   await pass(1000)
@@ -276,7 +326,11 @@ test.concurrent('a device with the rule `latest` can be set on one Asterisk and 
 test.concurrent('a night mode that a phone switched off stays off when its node restarts and a server returns', async (t) => {
   const [a, b] = await startServers(t, 2)
   const areAll = (state: string): boolean =>
-    [a, b].every(({ asterisk, node }) => asterisk.device('Custom:night') === state && node.get('device_state', 'Custom:night') === state)
+    [a, b].every(
+      ({ asterisk, node }) =>
+        asterisk.device('Custom:night') === state &&
+        node.get('device_state', 'Custom:night') === state,
+    )
   await b.node.set('device_state', 'Custom:night', 'INUSE')
   await until(() => areAll('INUSE'))
   await b.stopNode()
@@ -291,7 +345,8 @@ test.concurrent('a night mode that a phone switched off stays off when its node 
 
 test.concurrent('a node that returns does not take the night mode that it once told its Asterisk for news', async (t) => {
   const [a, b] = await startServers(t, 2)
-  const areAll = (state: string): boolean => [a, b].every(({ asterisk }) => asterisk.device('Custom:night') === state)
+  const areAll = (state: string): boolean =>
+    [a, b].every(({ asterisk }) => asterisk.device('Custom:night') === state)
   await a.node.set('device_state', 'Custom:night', 'INUSE')
   await until(() => areAll('INUSE'))
   b.asterisk.set('Custom:night', 'NOT_INUSE')

@@ -1,4 +1,7 @@
-/** The states of the link with Asterisk, and what becomes of changes that a node has missed. All in virtual time. */
+/**
+ * The states of the link with Asterisk, and what becomes of changes that a node has missed. All in
+ * virtual time.
+ */
 import { expect, test } from 'vitest'
 import type { AsteriskSettings } from '../../src/asterisk/settings.ts'
 import { VirtualCluster } from '../../src/testing/virtual-cluster.ts'
@@ -7,14 +10,21 @@ import { VirtualSite } from './virtual-site.ts'
 const night = 'Custom:DAYNIGHT0'
 
 /** Two servers whose Asterisks and nodes do not run yet. */
-async function install(settings: Partial<AsteriskSettings> = {}): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
+async function install(
+  settings: Partial<AsteriskSettings> = {},
+): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
   const cluster = new VirtualCluster({ seed: 1 })
-  const servers = await cluster.add(2, { latestDevices: ['Custom:DAYNIGHT*'], channels: ['device_state', 'mwi', 'shared_db'] })
+  const servers = await cluster.add(2, {
+    latestDevices: ['Custom:DAYNIGHT*'],
+    channels: ['device_state', 'mwi', 'shared_db'],
+  })
   for (const server of servers) await server.stop()
   return [cluster, new VirtualSite(servers[0]!, settings), new VirtualSite(servers[1]!, settings)]
 }
 
-async function start(settings?: Partial<AsteriskSettings>): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
+async function start(
+  settings?: Partial<AsteriskSettings>,
+): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
   const [cluster, ...sites] = await install(settings)
   for (const site of sites) {
     await site.asterisk.start()
@@ -44,15 +54,9 @@ test('the status names each state of the link', async () => {
   await watch(5000)
   a.asterisk.status = 403
   await watch(3000)
-  expect(states.filter((state, index) => state !== 'catching up' || states[index + 1] !== 'refused')).toEqual([
-    'absent',
-    'starting',
-    'in step',
-    'absent',
-    'catching up',
-    'in step',
-    'refused',
-  ])
+  expect(
+    states.filter((state, index) => state !== 'catching up' || states[index + 1] !== 'refused'),
+  ).toEqual(['absent', 'starting', 'in step', 'absent', 'catching up', 'in step', 'refused'])
 })
 
 test('a filter in pjsip.conf that swallows the mark only delays the lamps', async () => {
@@ -99,35 +103,49 @@ test('a missing dialplan for follow is a problem with a remedy, and holds up no 
   a.asterisk.set(night, 'INUSE')
   await cluster.pass(6000)
   expect(b.asterisk.database.get('DAYNIGHT/C0')).toBe('NIGHT')
-  expect(b.bridge!.status().problems).toEqual([expect.stringMatching(/follow does not answer.*lampfield asterisk setup/)])
+  expect(b.bridge!.status().problems).toEqual([
+    expect.stringMatching(/follow does not answer.*lampfield asterisk setup/),
+  ])
   b.asterisk.follows = true
   await cluster.pass(6000)
   expect([b.asterisk.database.size, b.bridge!.status().problems]).toEqual([21, []])
 })
 
-test.each([5, 20, 1000, 30_000])('a key that is written %i ms after its lamp reaches the other server', async (delayMs) => {
-  const [cluster, a, b] = await start({ follow: ['dnd'] })
-  for (const value of ['YES', '']) {
-    a.asterisk.setLamp('dnd', '104', value !== '')
-    await cluster.pass(delayMs)
-    a.asterisk.setKey('dnd', '104', value)
-    await cluster.pass(20_000)
-    for (const { asterisk, bridge } of [a, b]) {
-      const shown = [asterisk.database.get('DND/104') ?? '', asterisk.device('Custom:DND104'), bridge!.status().problems]
-      expect(shown).toEqual([value, value === '' ? 'UNAVAILABLE' : 'BUSY', []])
+test.each([5, 20, 1000, 30_000])(
+  'a key that is written %i ms after its lamp reaches the other server',
+  async (delayMs) => {
+    const [cluster, a, b] = await start({ follow: ['dnd'] })
+    for (const value of ['YES', '']) {
+      a.asterisk.setLamp('dnd', '104', value !== '')
+      await cluster.pass(delayMs)
+      a.asterisk.setKey('dnd', '104', value)
+      await cluster.pass(20_000)
+      for (const { asterisk, bridge } of [a, b]) {
+        const shown = [
+          asterisk.database.get('DND/104') ?? '',
+          asterisk.device('Custom:DND104'),
+          bridge!.status().problems,
+        ]
+        expect(shown).toEqual([value, value === '' ? 'UNAVAILABLE' : 'BUSY', []])
+      }
     }
-  }
-})
+  },
+)
 
 test('a lamp that stays different from its key is a problem until the dialplan corrects it', async () => {
   const [cluster, a, b] = await start({ follow: ['dnd'] })
   a.asterisk.hasOldDialplan = true
   a.asterisk.setLamp('dnd', '103', true)
   await cluster.pass(20_000)
-  expect(a.bridge!.status().problems).toEqual([expect.stringMatching(/DND\/103 is off.*"devstate change Custom:DND103 UNAVAILABLE"/)])
+  expect(a.bridge!.status().problems).toEqual([
+    expect.stringMatching(/DND\/103 is off.*"devstate change Custom:DND103 UNAVAILABLE"/),
+  ])
   a.asterisk.hasOldDialplan = false
   await cluster.pass(60_000)
-  expect([b.asterisk.device('Custom:DND103'), a.bridge!.status().problems]).toEqual(['UNAVAILABLE', []])
+  expect([b.asterisk.device('Custom:DND103'), a.bridge!.status().problems]).toEqual([
+    'UNAVAILABLE',
+    [],
+  ])
 })
 
 test('a key that Asterisk does not write is a problem until it does', async () => {
@@ -135,7 +153,9 @@ test('a key that Asterisk does not write is a problem until it does', async () =
   b.asterisk.isLocked = true
   a.asterisk.setSwitch('dnd', '104', 'YES')
   await cluster.pass(20_000)
-  expect(b.bridge!.status().problems).toContainEqual(expect.stringContaining('Asterisk does not write DND/104'))
+  expect(b.bridge!.status().problems).toContainEqual(
+    expect.stringContaining('Asterisk does not write DND/104'),
+  )
   b.asterisk.isLocked = false
   await cluster.pass(10_000)
   expect([b.asterisk.database.get('DND/104'), b.bridge!.status().problems]).toEqual(['YES', []])
@@ -143,11 +163,17 @@ test('a key that Asterisk does not write is a problem until it does', async () =
 
 test('FreePBX routes by night switch 10, also after a lost write, and an earlier dialplan is a problem', async () => {
   const [cluster, a, b] = await start({ devicesLocal: /^Custom:DAYNIGHT/ })
-  const routes = (): unknown[] => [b.asterisk.database.get('DAYNIGHT/C10'), b.bridge!.status().problems]
+  const routes = (): unknown[] => [
+    b.asterisk.database.get('DAYNIGHT/C10'),
+    b.bridge!.status().problems,
+  ]
   b.asterisk.hasOldDialplan = true
   a.asterisk.set('Custom:DAYNIGHT10', 'INUSE')
   await cluster.pass(30_000)
-  expect(routes()).toEqual([undefined, [expect.stringMatching(/DAYNIGHT\/C10.*lampfield asterisk setup/)]])
+  expect(routes()).toEqual([
+    undefined,
+    [expect.stringMatching(/DAYNIGHT\/C10.*lampfield asterisk setup/)],
+  ])
   b.asterisk.hasOldDialplan = false
   await cluster.pass(10_000)
   expect(routes()).toEqual(['NIGHT', []])
@@ -163,7 +189,10 @@ test('the phone of a dead server is unavailable in Asterisk 22.11, and a Custom 
   expect(b.asterisk.hint('PJSIP/101')).toBe('INUSE')
   a.killNode()
   await cluster.pass(10_000)
-  expect([b.asterisk.hint('PJSIP/101'), b.asterisk.device('Custom:agent')]).toEqual(['UNAVAILABLE', 'UNKNOWN'])
+  expect([b.asterisk.hint('PJSIP/101'), b.asterisk.device('Custom:agent')]).toEqual([
+    'UNAVAILABLE',
+    'UNKNOWN',
+  ])
 })
 
 test('a message that is left on an overloaded Asterisk outlasts the older count that waits for it', async () => {
@@ -179,7 +208,10 @@ test('a message that is left on an overloaded Asterisk outlasts the older count 
 })
 
 test('without a cluster key forwardings are not shared, and the node says so', async () => {
-  const [cluster, a, b] = await start({ follow: ['dnd', 'forwarding'], credentials: { username: 'node', password: 'secret' } })
+  const [cluster, a, b] = await start({
+    follow: ['dnd', 'forwarding'],
+    credentials: { username: 'node', password: 'secret' },
+  })
   a.asterisk.setSwitch('forwarding', '104', '0301')
   a.asterisk.setSwitch('dnd', '104', 'YES')
   await a.node.set('shared_db', 'CF/105', '0900')
@@ -204,15 +236,18 @@ test('with a password, an idle node sends Asterisk few requests that it must aut
 test.each([
   ['today', false],
   ['an earlier release', true],
-])('a key that changes without its lamp is found with the dialplan of %s', async (_, hasOldDialplan) => {
-  const [cluster, a, b] = await start({ follow: ['dnd'] })
-  a.asterisk.hasOldDialplan = hasOldDialplan
-  for (let user = 100; user < 140; user++) a.asterisk.setLamp('dnd', String(user), false)
-  await cluster.pass(30_000)
-  a.asterisk.setKey('dnd', '139', 'YES')
-  await cluster.pass(21_000)
-  expect(b.asterisk.database.get('DND/139')).toBe('YES')
-})
+])(
+  'a key that changes without its lamp is found with the dialplan of %s',
+  async (_, hasOldDialplan) => {
+    const [cluster, a, b] = await start({ follow: ['dnd'] })
+    a.asterisk.hasOldDialplan = hasOldDialplan
+    for (let user = 100; user < 140; user++) a.asterisk.setLamp('dnd', String(user), false)
+    await cluster.pass(30_000)
+    a.asterisk.setKey('dnd', '139', 'YES')
+    await cluster.pass(21_000)
+    expect(b.asterisk.database.get('DND/139')).toBe('YES')
+  },
+)
 
 test('a full disk is logged when it begins and when it ends', async () => {
   const [cluster, a, b] = await start()
@@ -227,6 +262,8 @@ test('a full disk is logged when it begins and when it ends', async () => {
   b.isDiskFull = false
   await cluster.pass(10_000)
 
-  expect(b.warnings).toEqual([expect.stringContaining('After a crash of this node, lamps may stay on')])
+  expect(b.warnings).toEqual([
+    expect.stringContaining('After a crash of this node, lamps may stay on'),
+  ])
   expect(b.infos.filter((line) => line.includes('This is over: After a crash'))).toHaveLength(1)
 })

@@ -4,11 +4,15 @@ import { startServers, type Server } from './site.ts'
 
 const box = '100@default'
 
-/** A message waits on the first server. All have the mailbox in their `voicemail.conf`, and the others have an empty spool. */
+/**
+ * A message waits on the first server. All have the mailbox in their `voicemail.conf`, and the
+ * others have an empty spool.
+ */
 async function waiting(test: TestContext, count: number): Promise<Server[]> {
   const servers = await startServers(test, count)
   const [first, ...others] = servers as [Server, ...Server[]]
-  for (const { asterisk } of others) for (const mailbox of [box, '101@default']) asterisk.setMailbox(mailbox, 0)
+  for (const { asterisk } of others)
+    for (const mailbox of [box, '101@default']) asterisk.setMailbox(mailbox, 0)
   await until(() => first.node.explain('mwi', box).entries.length === others.length)
   first.asterisk.setMailbox(box, 2)
   await until(() => servers.every(({ asterisk }) => asterisk.isWaiting(box)))

@@ -1,4 +1,7 @@
-/** An Asterisk for tests, which does what the real one was seen to do with res_pjsip_publish_asterisk and the dialplan of the setup. */
+/**
+ * An Asterisk for tests, which does what the real one was seen to do with
+ * res_pjsip_publish_asterisk and the dialplan of the setup.
+ */
 import { systemUdp, type Udp, type UdpSocket } from '../../src/asterisk/machine.ts'
 import { systemClock, type Cancel, type Clock } from '../../src/cluster/environment.ts'
 import { combineDeviceStates, type DeviceState } from '../../src/model/device-state.ts'
@@ -22,7 +25,10 @@ export interface Counts {
 }
 
 export interface ScriptedOptions {
-  /** 16 reports a state that is set again, and 22 does not. A hint of 22 (from 22.11 on) does not ask a device that is UNKNOWN. */
+  /**
+   * 16 reports a state that is set again, and 22 does not. A hint of 22 (from 22.11 on) does not
+   * ask a device that is UNKNOWN.
+   */
   readonly version?: 16 | 22
   /** Several servers can have the same one. */
   readonly spool?: Map<string, Counts>
@@ -34,7 +40,10 @@ export interface ScriptedOptions {
 /** Timers T1, T2 and F of RFC 3261. */
 const timers = { firstMs: 500, longestMs: 4000, giveUpMs: 32_000 }
 
-/** The families of FreePBX that the dialplan of the setup knows, with the state of the lamp when the key is deleted. */
+/**
+ * The families of FreePBX that the dialplan of the setup knows, with the state of the lamp when the
+ * key is deleted.
+ */
 const families = { dnd: ['DND', 'UNAVAILABLE'], forwarding: ['CF', 'NOT_INUSE'] } as const
 
 /** Asterisk saves its database within this time. */
@@ -43,8 +52,9 @@ const saveMs = 1000
 const isCustom = (device: string): boolean => device.startsWith('Custom:')
 
 /**
- * Tags are numbers from one counter that begins at 0. It reads nothing while it starts, not even answers. `refresh` is answered with all own
- * states, behind all that waits. The last report of a mailbox replaces all others.
+ * Tags are numbers from one counter that begins at 0. It reads nothing while it starts, not even
+ * answers. `refresh` is answered with all own states, behind all that waits. The last report of a
+ * mailbox replaces all others.
  */
 export class ScriptedAsterisk {
   readonly eid: string
@@ -57,13 +67,19 @@ export class ScriptedAsterisk {
   /** States of other servers, by `eid device`. */
   readonly told = new Map<string, DeviceState>()
   readonly mailboxes = new Map<string, Counts & { readonly eid: string }>()
-  /** All states and mailboxes that it was told, in order, as text. The marks of the node are left out, since no phone shows them. */
+  /**
+   * All states and mailboxes that it was told, in order, as text. The marks of the node are left
+   * out, since no phone shows them.
+   */
   readonly heard: string[] = []
   /** The method of each request. With a password, all but CANCEL are a line in the security log. */
   readonly requests: string[] = []
   /** How often it was asked for all states of each package. */
   readonly refreshes = { 'asterisk-devicestate': 0, 'asterisk-mwi': 0 }
-  /** Answers each PUBLISH with this status, and reports nothing when it starts, as an Asterisk without the configuration does. */
+  /**
+   * Answers each PUBLISH with this status, and reports nothing when it starts, as an Asterisk
+   * without the configuration does.
+   */
   status: number | undefined
   /** As `@device_state_filter` and `@mailbox_state_filter`. */
   filter = /./
@@ -71,13 +87,19 @@ export class ScriptedAsterisk {
   follows = true
   /** The switches of this setting. */
   followed: readonly (keyof typeof families)[] = []
-  /** The dialplan of release 0.4.1 knows the night switches up to 9, and sets lamps only when it writes their key. */
+  /**
+   * The dialplan of release 0.4.1 knows the night switches up to 9, and sets lamps only when it
+   * writes their key.
+   */
   hasOldDialplan = false
   /** A database that another program has locked loses each write. */
   isLocked = false
   /** An overloaded Asterisk ignores UDP. */
   isOverloaded = false
-  /** The `Custom:` states in its database: those that it has set itself, and not those that it was told. */
+  /**
+   * The `Custom:` states in its database: those that it has set itself, and not those that it was
+   * told.
+   */
   readonly #stored = new Map<string, DeviceState>()
   /** Takes back the changes of the database that are not saved yet, the last one first. */
   #unsaved: (() => void)[] = []
@@ -120,7 +142,10 @@ export class ScriptedAsterisk {
 
   /** Reports that the node has not answered. */
   get backlog(): number {
-    return [...this.#outbound.values()].reduce((sum, { queue, sending }) => sum + queue.length + Number(sending !== undefined), 0)
+    return [...this.#outbound.values()].reduce(
+      (sum, { queue, sending }) => sum + queue.length + Number(sending !== undefined),
+      0,
+    )
   }
 
   /** Starts the process. It publishes at once, and reads after `bootMs`. */
@@ -137,7 +162,8 @@ export class ScriptedAsterisk {
     this.#cancelBoot = this.#clock.after(bootMs, () => (this.#isBooted = true))
     if (this.status !== undefined) return
     // In the order of its modules.
-    for (const [device, state] of this.own) if (!isCustom(device)) this.#publishDevice(device, state)
+    for (const [device, state] of this.own)
+      if (!isCustom(device)) this.#publishDevice(device, state)
     this.reload()
     for (const [device, state] of this.#stored) this.#publishDevice(device, state)
     this.reloadVoicemail()
@@ -150,7 +176,8 @@ export class ScriptedAsterisk {
     this.#cancelBoot()
     this.#isBooted = this.isOverloaded = false
     for (const { sending } of this.#outbound.values()) sending?.cancel()
-    for (const each of [this.#outbound, this.#tags, this.#answers, this.told, this.mailboxes]) each.clear()
+    for (const each of [this.#outbound, this.#tags, this.#answers, this.told, this.mailboxes])
+      each.clear()
     this.#nextTag = 0
     for (const undo of this.#unsaved.splice(0)) undo()
     for (const device of this.own.keys()) if (isCustom(device)) this.own.delete(device)
@@ -167,11 +194,15 @@ export class ScriptedAsterisk {
     for (const [mailbox, counts] of this.spool) this.#publishMailbox(mailbox, counts)
   }
 
-  /** `pollmailboxes=yes` from Asterisk 17 on: it reports each mailbox whose spool differs from what it shows. */
+  /**
+   * `pollmailboxes=yes` from Asterisk 17 on: it reports each mailbox whose spool differs from what
+   * it shows.
+   */
   poll(): void {
     for (const [mailbox, counts] of this.spool) {
       const shown = this.mailboxes.get(mailbox)
-      if (shown?.new !== counts.new || shown.old !== counts.old) this.#publishMailbox(mailbox, counts)
+      if (shown?.new !== counts.new || shown.old !== counts.old)
+        this.#publishMailbox(mailbox, counts)
     }
   }
 
@@ -181,7 +212,10 @@ export class ScriptedAsterisk {
     this.#setOwn(device, state)
   }
 
-  /** A feature code of FreePBX writes the key, and then sets the lamp. Its user panel does so in the other order. */
+  /**
+   * A feature code of FreePBX writes the key, and then sets the lamp. Its user panel does so in the
+   * other order.
+   */
   setSwitch(kind: keyof typeof families, number: string, value: string): void {
     this.setKey(kind, number, value)
     this.setLamp(kind, number, value !== '')
@@ -189,7 +223,8 @@ export class ScriptedAsterisk {
 
   /** An empty value switches off. */
   setKey(kind: keyof typeof families, number: string, value: string): void {
-    if (!this.isLocked) this.#write(this.database, `${families[kind][0]}/${number}`, value || undefined)
+    if (!this.isLocked)
+      this.#write(this.database, `${families[kind][0]}/${number}`, value || undefined)
   }
 
   setLamp(kind: keyof typeof families, number: string, isOn: boolean): void {
@@ -212,11 +247,15 @@ export class ScriptedAsterisk {
 
   /** The combined state of a device. */
   device(device: string): DeviceState {
-    const others = [...this.told].filter(([name]) => name.endsWith(` ${device}`)).map(([, state]) => state)
+    const others = [...this.told]
+      .filter(([name]) => name.endsWith(` ${device}`))
+      .map(([, state]) => state)
     return combineDeviceStates([...others, this.own.get(device) ?? 'INVALID'])
   }
 
-  /** What a hint shows for a phone that this server does not have. Its channel driver says INVALID. */
+  /**
+   * What a hint shows for a phone that this server does not have. Its channel driver says INVALID.
+   */
   hint(phone: string): DeviceState {
     const state = this.device(phone)
     if (state === 'UNKNOWN') return this.#version > 16 ? 'NOT_INUSE' : 'UNAVAILABLE'
@@ -230,7 +269,8 @@ export class ScriptedAsterisk {
 
   /** Changes the database, which is saved a moment later. */
   #write<Value>(table: Map<string, Value>, key: string, value: Value | undefined): void {
-    const put = (next: Value | undefined): void => void (next === undefined ? table.delete(key) : table.set(key, next))
+    const put = (next: Value | undefined): void =>
+      void (next === undefined ? table.delete(key) : table.set(key, next))
     const before = table.get(key)
     const undo = (): void => put(before)
     put(value)
@@ -255,7 +295,11 @@ export class ScriptedAsterisk {
 
   #publish(name: Package, body: Body): void {
     const outbound = this.#outbound.get(name)
-    if (outbound === undefined || (body['type'] !== 'refresh' && !this.filter.test(String(body['device'] ?? body['uniqueid'])))) return
+    if (
+      outbound === undefined ||
+      (body['type'] !== 'refresh' && !this.filter.test(String(body['device'] ?? body['uniqueid'])))
+    )
+      return
     outbound.queue.push({ ...body, eid: this.eid })
     this.#sendNext(name, outbound)
   }
@@ -275,7 +319,9 @@ export class ScriptedAsterisk {
     const send = (pauseMs: number): void => {
       if (this.#clock.now() < endMs) {
         this.#send(text)
-        sending.cancel = this.#clock.after(pauseMs, () => send(Math.min(2 * pauseMs, timers.longestMs)))
+        sending.cancel = this.#clock.after(pauseMs, () =>
+          send(Math.min(2 * pauseMs, timers.longestMs)),
+        )
         return
       }
       // This message is lost.
@@ -318,7 +364,9 @@ export class ScriptedAsterisk {
           : method === 'PUBLISH'
             ? this.#accept(body, header)
             : [this.#dial(extension, body)]
-    const copied = ['Via', 'From', 'To', 'Call-ID', 'CSeq'].map((name) => `${name}: ${header(name)}\r\n`).join('')
+    const copied = ['Via', 'From', 'To', 'Call-ID', 'CSeq']
+      .map((name) => `${name}: ${header(name)}\r\n`)
+      .join('')
     const tag = etag === undefined ? '' : `SIP-ETag: ${etag}\r\n`
     const answer = `SIP/2.0 ${status} Scripted\r\n${copied}${tag}Content-Length:  0\r\n\r\n`
     this.#answers.set(request, answer)
@@ -327,7 +375,8 @@ export class ScriptedAsterisk {
 
   #answered(text: string): void {
     for (const [name, outbound] of this.#outbound) {
-      if (outbound.sending === undefined || !text.includes(`branch=${outbound.sending.branch}\r`)) continue
+      if (outbound.sending === undefined || !text.includes(`branch=${outbound.sending.branch}\r`))
+        continue
       outbound.sending.cancel()
       outbound.sending = undefined
       outbound.tag = /^sip-etag: *(.*)\r$/im.exec(text)?.[1]
@@ -337,17 +386,30 @@ export class ScriptedAsterisk {
 
   /** The dialplan for messages of the node. */
   #dial(extension: string, body: string): number {
-    if ((this.hasOldDialplan ? /^\d$/ : /^\d\d?$/).test(extension)) this.database.set(`DAYNIGHT/C${extension}`, body)
+    if ((this.hasOldDialplan ? /^\d$/ : /^\d\d?$/).test(extension))
+      this.database.set(`DAYNIGHT/C${extension}`, body)
     else if (this.follows && (extension === 'dnd' || extension === 'forwarding')) {
       const [id, number = '', old, value = '', light] = body.split('/')
       const read = (): string => this.database.get(`${families[extension][0]}/${number}`) ?? ''
       if (old !== value && old === read()) this.setSwitch(extension, number, value)
-      else if (light === 'light' && !this.hasOldDialplan) this.setLamp(extension, number, read() !== '')
-      this.#send(this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', `${id}/${read()}`))
+      else if (light === 'light' && !this.hasOldDialplan)
+        this.setLamp(extension, number, read() !== '')
+      this.#send(
+        this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', `${id}/${read()}`),
+      )
     } else if (this.follows && extension === 'read' && !this.hasOldDialplan) {
       const [id, ...numbers] = body.split('/')
-      const values = numbers.flatMap((number) => this.followed.map((kind) => this.database.get(`${families[kind][0]}/${number}`) ?? ''))
-      this.#send(this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', [id, ...values].join('/')))
+      const values = numbers.flatMap((number) =>
+        this.followed.map((kind) => this.database.get(`${families[kind][0]}/${number}`) ?? ''),
+      )
+      this.#send(
+        this.#request(
+          'MESSAGE',
+          `answer-${id}`,
+          'Content-Type: text/plain\r\n',
+          [id, ...values].join('/'),
+        ),
+      )
     } else return 404
     return 202
   }
@@ -370,10 +432,14 @@ export class ScriptedAsterisk {
     const isOwn = body.eid === this.eid
     if (body.type === 'refresh') {
       this.refreshes[name]++
-      if (name === 'asterisk-devicestate') for (const [device, state] of this.own) this.#publishDevice(device, state)
-      else for (const [mailbox, counts] of this.mailboxes) if (counts.eid === this.eid) this.#publishMailbox(mailbox, counts)
+      if (name === 'asterisk-devicestate')
+        for (const [device, state] of this.own) this.#publishDevice(device, state)
+      else
+        for (const [mailbox, counts] of this.mailboxes)
+          if (counts.eid === this.eid) this.#publishMailbox(mailbox, counts)
     } else if (body.type === 'mailboxstate') {
-      if (!body.uniqueid.startsWith('lampfield-mark')) this.heard.push(`${body.uniqueid} ${body.new}/${body.old}`)
+      if (!body.uniqueid.startsWith('lampfield-mark'))
+        this.heard.push(`${body.uniqueid} ${body.new}/${body.old}`)
       if (isOwn) this.#publishMailbox(body.uniqueid, body)
       else this.mailboxes.set(body.uniqueid, { old: body.old, new: body.new, eid: body.eid })
     } else if (body.cachable === 1) {

@@ -1,5 +1,12 @@
 import { expect, test } from 'vitest'
-import { authorize, formatResponse, formatSip, headerOf, parseSip, type SipRequest } from '../../src/asterisk/sip.ts'
+import {
+  authorize,
+  formatResponse,
+  formatSip,
+  headerOf,
+  parseSip,
+  type SipRequest,
+} from '../../src/asterisk/sip.ts'
 
 /** From a real Asterisk 23, with its own spacing. */
 const publish = [
@@ -24,17 +31,23 @@ test('a request of Asterisk is read, and its response repeats what identifies it
   const request = parseSip(Buffer.from(publish)) as SipRequest
   expect(request).toMatchObject({ method: 'PUBLISH', uri: 'sip:lampfield@127.0.0.1:5070' })
   expect(JSON.parse(request.body)).toMatchObject({ device: 'Custom:mystate' })
-  const response = parseSip(Buffer.from(formatResponse(request, 200, [['sip-etag', 'a']], '127.0.0.1', 5060)))
+  const response = parseSip(
+    Buffer.from(formatResponse(request, 200, [['sip-etag', 'a']], '127.0.0.1', 5060)),
+  )
   expect(response).toMatchObject({ status: 200, reason: 'OK', body: '' })
   expect(headerOf(response, 'via')).toBe(
     'SIP/2.0/UDP 127.0.0.1:5060;received=127.0.0.1;rport=5060;branch=z9hG4bKPj719427c3-4f95-4137-a6f3-db327fa89151',
   )
-  for (const name of ['from', 'call-id', 'cseq']) expect(headerOf(response, name)).toBe(headerOf(request, name))
+  for (const name of ['from', 'call-id', 'cseq'])
+    expect(headerOf(response, name)).toBe(headerOf(request, name))
   expect(headerOf(response, 'to')).toMatch(/^<sip:lampfield@127.0.0.1>;tag=./)
 })
 
 test('short header names and folded lines are read', () => {
-  const text = publish.replace('Via:', 'v:').replace('Event: ', 'o:\r\n\t').replace('Content-Length:', 'l:')
+  const text = publish
+    .replace('Via:', 'v:')
+    .replace('Event: ', 'o:\r\n\t')
+    .replace('Content-Length:', 'l:')
   const request = parseSip(Buffer.from(text))
   expect(headerOf(request, 'event')).toBe('asterisk-devicestate')
   expect(request.body).toHaveLength(103)
@@ -43,7 +56,10 @@ test('short header names and folded lines are read', () => {
 test.each([
   ['', 'no empty line'],
   [publish.replace('PUBLISH sip', 'PUBLISH  sip'), 'begins with "PUBLISH  sip'],
-  [publish.replace('Content-Length:   103', 'Content-Length: 104'), 'Content-Length "104" and a body of 103 bytes'],
+  [
+    publish.replace('Content-Length:   103', 'Content-Length: 104'),
+    'Content-Length "104" and a body of 103 bytes',
+  ],
   [publish.replace('Content-Length:   103', 'Content-Length: -1'), 'Content-Length "-1"'],
   [publish.replace(/Call-ID.*\r\n/, ''), 'no call-id header'],
   [publish.replace('Expires: 60', 'Expires'), 'the header line "Expires" without a name'],
@@ -54,7 +70,9 @@ test.each([
 
 test('a body in UTF-8 keeps its length', () => {
   const headers = ['via', 'from', 'to', 'call-id', 'cseq'].map((name) => [name, 'x'] as const)
-  expect(parseSip(Buffer.from(formatSip('OPTIONS sip:a SIP/2.0', headers, '"Büro"'))).body).toBe('"Büro"')
+  expect(parseSip(Buffer.from(formatSip('OPTIONS sip:a SIP/2.0', headers, '"Büro"'))).body).toBe(
+    '"Büro"',
+  )
 })
 
 test.each([
@@ -64,7 +82,14 @@ test.each([
   const nonce = '7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v'
   const challenge = `Digest realm="http-auth@example.org", qop="auth, auth-int", algorithm=${algorithm}, nonce="${nonce}", opaque="FQhe"`
   const credentials = { username: 'Mufasa', password: 'Circle of Life' }
-  const answer = authorize(challenge, 1, 'GET', '/dir/index.html', credentials, 'f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ')
+  const answer = authorize(
+    challenge,
+    1,
+    'GET',
+    '/dir/index.html',
+    credentials,
+    'f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ',
+  )
   expect(answer).toContain(`response="${response}"`)
   expect(answer).toContain('opaque="FQhe"')
   expect(authorize('Basic realm="asterisk"', 1, 'GET', '/', credentials)).toBeUndefined()

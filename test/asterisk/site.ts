@@ -13,7 +13,10 @@ import { ScriptedAsterisk } from './scripted-asterisk.ts'
 
 const latestDevices = ['Custom:night*']
 
-/** A server: an Asterisk and a node with its bridge. The node can be stopped, killed and started again. */
+/**
+ * A server: an Asterisk and a node with its bridge. The node can be stopped, killed and started
+ * again.
+ */
 export class Server {
   readonly asterisk: ScriptedAsterisk
   readonly settings: AsteriskSettings
@@ -23,7 +26,12 @@ export class Server {
   bridge!: Bridge
   readonly #peers: () => readonly string[]
 
-  constructor(number: number, port: number, settings: Partial<AsteriskSettings>, peers: () => readonly string[]) {
+  constructor(
+    number: number,
+    port: number,
+    settings: Partial<AsteriskSettings>,
+    peers: () => readonly string[],
+  ) {
     this.asterisk = new ScriptedAsterisk(`02:00:00:00:00:0${number}`, port)
     this.settings = {
       mode: 'bridge',
@@ -36,7 +44,9 @@ export class Server {
     this.#peers = peers
   }
 
-  async startNode(options: Partial<BridgeOptions> & Pick<NodeOptions, 'entityId' | 'channels'> = {}): Promise<void> {
+  async startNode(
+    options: Partial<BridgeOptions> & Pick<NodeOptions, 'entityId' | 'channels'> = {},
+  ): Promise<void> {
     const { entityId, channels, ...more } = options
     const log: Log = { error() {}, warn: (text) => this.warnings.push(text), info() {}, debug() {} }
     this.node = createNode({
@@ -48,9 +58,19 @@ export class Server {
       entityId,
       channels,
     })
-    const asterisk = { ...this.settings.asterisk, port: this.settings.asterisk.port || this.asterisk.port }
+    const asterisk = {
+      ...this.settings.asterisk,
+      port: this.settings.asterisk.port || this.asterisk.port,
+    }
     const journalFile = join(this.directory, 'asterisk.journal')
-    this.bridge = new Bridge({ node: this.node, settings: { ...this.settings, asterisk }, journalFile, latestDevices, log, ...more })
+    this.bridge = new Bridge({
+      node: this.node,
+      settings: { ...this.settings, asterisk },
+      journalFile,
+      latestDevices,
+      log,
+      ...more,
+    })
     const { bridge, node } = this
     await node.start({ prepare: () => bridge.prepare() })
     bridge.start()
@@ -70,7 +90,8 @@ export async function startServers(
   settings: Partial<AsteriskSettings> = {},
 ): Promise<[Server, Server, Server]> {
   const servers: Server[] = []
-  const peers = (): string[] => servers.flatMap(({ node }) => (node?.status === 'running' ? node.addresses() : []))
+  const peers = (): string[] =>
+    servers.flatMap(({ node }) => (node?.status === 'running' ? node.addresses() : []))
   for (let number = 1; number <= count; number++) {
     const server = new Server(number, await freePort(), settings, peers)
     await server.asterisk.start()
@@ -84,7 +105,8 @@ export async function startServers(
     })
   }
   // Gossipsub needs a moment after nodes have connected.
-  for (const { node } of servers) await until(() => node.members().filter(({ connected }) => connected).length === count)
+  for (const { node } of servers)
+    await until(() => node.members().filter(({ connected }) => connected).length === count)
   await pass(1000)
   for (const { bridge } of servers) await until(() => bridge.status().link === 'in step')
   return servers as [Server, Server, Server]

@@ -9,7 +9,8 @@ test('a voicemail lamp with two names that was switched off stays off', async (t
   const [a, b] = await startServers(t, 2)
   const have = (isWaiting: boolean) => (): boolean =>
     [a, b].every(({ asterisk }) => names.every((name) => asterisk.isWaiting(name) === isWaiting))
-  const report = ({ asterisk }: typeof a, messages: number): void => names.forEach((name) => asterisk.setMailbox(name, messages))
+  const report = ({ asterisk }: typeof a, messages: number): void =>
+    names.forEach((name) => asterisk.setMailbox(name, messages))
   report(a, 0)
   await until(() => names.every((name) => a.node.explain('mwi', name).entries.length === 1))
   report(b, 1)

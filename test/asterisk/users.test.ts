@@ -12,8 +12,14 @@ async function twoServers() {
   followUsers(other!, new Map(), silentLog)
   await cluster.settle()
   /** An Asterisk reports a state. */
-  const report = async (device: string, state: DeviceState | undefined, node = home!): Promise<void> => {
-    await (state === undefined ? node.unset('device_state', device) : node.set('device_state', device, state))
+  const report = async (
+    device: string,
+    state: DeviceState | undefined,
+    node = home!,
+  ): Promise<void> => {
+    await (state === undefined
+      ? node.unset('device_state', device)
+      : node.set('device_state', device, state))
     await cluster.pass(100)
   }
   return { other: other!, report, seen: (device: string) => other!.get('device_state', device) }

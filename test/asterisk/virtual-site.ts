@@ -1,4 +1,7 @@
-/** A PBX server in virtual time: a scripted Asterisk, a node with its bridge, their loopback and their disk. */
+/**
+ * A PBX server in virtual time: a scripted Asterisk, a node with its bridge, their loopback and
+ * their disk.
+ */
 import { Bridge } from '../../src/asterisk/bridge.ts'
 import type { Files, Udp } from '../../src/asterisk/machine.ts'
 import type { Address, AsteriskSettings } from '../../src/asterisk/settings.ts'
@@ -27,7 +30,11 @@ export class VirtualSite {
   #deliveredMs = 0
 
   /** The node of the server must have been stopped. */
-  constructor(server: VirtualServer, settings: Partial<AsteriskSettings> = {}, options: ScriptedOptions = {}) {
+  constructor(
+    server: VirtualServer,
+    settings: Partial<AsteriskSettings> = {},
+    options: ScriptedOptions = {},
+  ) {
     this.server = server
     const host = '127.0.0.1'
     this.#settings = {
@@ -37,8 +44,15 @@ export class VirtualSite {
       asterisk: { host, port: ports.asterisk },
       ...settings,
     }
-    const machine = { port: ports.asterisk, udp: this.#udp({ isAlive: true }), clock: server.cluster.clock }
-    this.asterisk = new ScriptedAsterisk(server.options.entityId!, ports.node, { ...machine, ...options })
+    const machine = {
+      port: ports.asterisk,
+      udp: this.#udp({ isAlive: true }),
+      clock: server.cluster.clock,
+    }
+    this.asterisk = new ScriptedAsterisk(server.options.entityId!, ports.node, {
+      ...machine,
+      ...options,
+    })
     this.asterisk.followed = followedKinds(this.#settings)
   }
 
@@ -59,7 +73,11 @@ export class VirtualSite {
         clock: this.#clock(process),
         udp: this.#udp(process),
         files: this.#files(process),
-        log: { ...silentLog, warn: (text) => this.warnings.push(text), info: (text) => this.infos.push(text) },
+        log: {
+          ...silentLog,
+          warn: (text) => this.warnings.push(text),
+          info: (text) => this.infos.push(text),
+        },
       })
     })
     onStart?.(this.node)
@@ -104,7 +122,8 @@ export class VirtualSite {
           send: (text, to) => {
             const receiver = this.#bound.get(to.port)
             if (!process.isAlive || receiver === undefined) return
-            this.#deliveredMs = Math.max(this.#deliveredMs, clock.now() + 0.2 + 2 * random()) + 0.001
+            this.#deliveredMs =
+              Math.max(this.#deliveredMs, clock.now() + 0.2 + 2 * random()) + 0.001
             clock.after(
               this.#deliveredMs - clock.now(),
               () => this.#bound.get(to.port) === receiver && receiver(Buffer.from(text), address),
@@ -119,12 +138,14 @@ export class VirtualSite {
     const texts = this.#texts
     const blocksOf = (length: number): number => Math.ceil(length / 4096)
     const write = (path: string, text: string, keptLength: number): void => {
-      if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength)) throw new Error(`ENOSPC: no space left on device, ${path}`)
+      if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength))
+        throw new Error(`ENOSPC: no space left on device, ${path}`)
       if (process.isAlive) texts.set(path, text)
     }
     return {
       read: async (path) => texts.get(path),
-      append: async (path, text) => write(path, (texts.get(path) ?? '') + text, texts.get(path)?.length ?? 0),
+      append: async (path, text) =>
+        write(path, (texts.get(path) ?? '') + text, texts.get(path)?.length ?? 0),
       replace: async (path, text) => write(path, text, 0),
       remove: async (path) => void texts.delete(path),
     }

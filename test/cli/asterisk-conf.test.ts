@@ -16,7 +16,10 @@ function read(files: Readonly<Record<string, string>>) {
   }
   const { sections, faults } = readAsteriskConf(new Draft([]), directory, 'pjsip.conf')
   return [
-    ...sections.map(({ name, variables }) => `${name}: ${variables.map((each) => `${each.name}=${each.value}`).join(' ')}`),
+    ...sections.map(
+      ({ name, variables }) =>
+        `${name}: ${variables.map((each) => `${each.name}=${each.value}`).join(' ')}`,
+    ),
     ...faults.map((fault) => fault.replace(`${directory}/`, '')),
   ]
 }
@@ -24,7 +27,10 @@ function read(files: Readonly<Record<string, string>>) {
 test.each([
   ['with a byte-order mark and CRLF', '\ufeff[100]\r\ntype=endpoint\r\n'],
   ['with blanks, arrows and capitals', '\n \t[100]  \n\tType =>  endpoint\t'],
-  ['with comments', ';------\n[100] ; desk\ntype=endpoint;--== end ==--;\n;-- [101]\n;-- inner --;\n[102] --;\n'],
+  [
+    'with comments',
+    ';------\n[100] ; desk\ntype=endpoint;--== end ==--;\n;-- [101]\n;-- inner --;\n[102] --;\n',
+  ],
   ['with a template', '[phone](!)\ntype=endpoint\n[100](Phone)\n'],
   ['with an addition', '[100]\n[100](+)\ntype=endpoint\n#tryinclude none.conf\n'],
 ])('a section is the same %s', (_, text) => {
@@ -33,13 +39,24 @@ test.each([
 
 test('an addition goes to the section of its type, and an escaped semicolon begins no comment', () => {
   const text = '[100]\ntype=endpoint\n[100]\ntype=auth\n[100](+type=auth)\npassword=a\\;b\n'
-  expect(read({ 'pjsip.conf': text })).toEqual(['100: type=endpoint', '100: type=auth password=a;b'])
+  expect(read({ 'pjsip.conf': text })).toEqual([
+    '100: type=endpoint',
+    '100: type=auth password=a;b',
+  ])
 })
 
-test.each(['sites/*/*.conf', '"sites/[ab]/?.conf"', '<sites/{a,b}/1.conf>'])('#include %s finds its files in order', (pattern) => {
-  const files = { 'sites/b/1.conf': '[200]', 'sites/a/1.conf': '[100]', 'sites/a/.old.conf': '[0]', 'sites/a/1.conf~': '[0]' }
-  expect(read({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual(['100: ', '200: '])
-})
+test.each(['sites/*/*.conf', '"sites/[ab]/?.conf"', '<sites/{a,b}/1.conf>'])(
+  '#include %s finds its files in order',
+  (pattern) => {
+    const files = {
+      'sites/b/1.conf': '[200]',
+      'sites/a/1.conf': '[100]',
+      'sites/a/.old.conf': '[0]',
+      'sites/a/1.conf~': '[0]',
+    }
+    expect(read({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual(['100: ', '200: '])
+  },
+)
 
 test.each([
   ['#include phones/*.conf', 'pjsip.conf:2 includes phones/*.conf, which does not exist'],

@@ -31,15 +31,32 @@ export interface StartedNode {
   readonly stop: (signal?: NodeJS.Signals) => Promise<number | null>
 }
 
-/** Runs `lampfield start` on loopback in a process of its own, and resolves when the node answers. `output` is a file in place of `log`. */
-export async function startNode(dataDirectory: string, flags: readonly string[] = [], output?: string): Promise<StartedNode> {
-  const args = [await bundle('src/cli/main.ts'), 'start', '--data-dir', dataDirectory, '--no-mdns', '--listen', '127.0.0.1:0', ...flags]
+/**
+ * Runs `lampfield start` on loopback in a process of its own, and resolves when the node answers.
+ * `output` is a file in place of `log`.
+ */
+export async function startNode(
+  dataDirectory: string,
+  flags: readonly string[] = [],
+  output?: string,
+): Promise<StartedNode> {
+  const args = [
+    await bundle('src/cli/main.ts'),
+    'start',
+    '--data-dir',
+    dataDirectory,
+    '--no-mdns',
+    '--listen',
+    '127.0.0.1:0',
+    ...flags,
+  ]
   const child = spawn(process.execPath, args, {
     env: { PATH: process.env['PATH'] },
     stdio: ['ignore', output === undefined ? 'pipe' : openSync(output, 'w'), 'pipe'],
   })
   let log = ''
-  for (const stream of [child.stdout, child.stderr]) stream?.setEncoding('utf8').on('data', (part: string) => (log += part))
+  for (const stream of [child.stdout, child.stderr])
+    stream?.setEncoding('utf8').on('data', (part: string) => (log += part))
   const exit = once(child, 'exit')
   await until(async () => {
     if (child.exitCode !== null) throw new Error('the node ended')

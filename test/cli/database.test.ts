@@ -17,11 +17,14 @@ afterEach(async () => {
   await served[Symbol.asyncDispose]()
 })
 
-const lampfield = (...args: string[]): Promise<CliResult> => cli([...args, '--data-dir', served.directory])
+const lampfield = (...args: string[]): Promise<CliResult> =>
+  cli([...args, '--data-dir', served.directory])
 const shared = ({ node }: ServedNode = served): Record<string, string> =>
   Object.fromEntries(node.list('shared_db').map(({ key, value }) => [key, value]))
 const put = (values: Record<string, string>): Promise<unknown> =>
-  Promise.all(Object.entries(values).map(([key, value]) => served.node.set('shared_db', key, value)))
+  Promise.all(
+    Object.entries(values).map(([key, value]) => served.node.set('shared_db', key, value)),
+  )
 const csv = (count: number, family = 'n'): string =>
   `key,value\n${Array.from({ length: count }, (_, number) => `${family}/${number},${number}\n`).join('')}`
 
@@ -32,7 +35,21 @@ function imports(content: string | Uint8Array, ...args: string[]): Promise<CliRe
 
 describe('export', () => {
   test('text that a spreadsheet would run or convert begins with an apostrophe', async () => {
-    const changed = ['=1+1', '+4930123', '-1', '@SUM(A1)', '007', '1e5', '1/2', '.5', '(3)', ' =1', 'TRUE', 'May 1', 'sept-2']
+    const changed = [
+      '=1+1',
+      '+4930123',
+      '-1',
+      '@SUM(A1)',
+      '007',
+      '1e5',
+      '1/2',
+      '.5',
+      '(3)',
+      ' =1',
+      'TRUE',
+      'May 1',
+      'sept-2',
+    ]
     await put(Object.fromEntries(changed.map((value, at) => [`a/${10 + at}`, value])))
     await put({ '=b/1': 'x', 'desk/104': 'Zoë', 'desk/105': 'x;=1+1', 'desk/106': 'Smith, "Jo"' })
     expect((await lampfield('db', 'export')).out.split('\n')).toEqual([
@@ -47,24 +64,47 @@ describe('export', () => {
     expect((await lampfield('db', 'export', '=b')).out).toBe("key,value,expires\n'=b/1,x,\n")
   })
 
-  test.each([['db export'], ['db show --json']])('any text of "%s" imports as it was', async (command) => {
-    const { random } = new VirtualCluster({ seed: 1 })
-    const pieces = [...`''' ",;|=+-@\\{}[]:0aé€😀\u00a0\ufeff\ufffd`, 'true', 'may', '1E+11', 'key']
-    const text = (): string => Array.from({ length: random() * 6 }, () => pieces[Math.floor(random() * pieces.length)]).join('')
-    const values = Object.fromEntries(Array.from({ length: 5000 }, () => [`${text() || 'a'}/${text() || 'b'}`, text()]))
-    await put(values)
-    const { out } = await lampfield(...command.split(' '))
-    await using other = await ServedNode.start('beta')
-    expect(await cli(['db', 'import', '-', '--node', other.url], out)).toMatchObject({ code: 0, err: '' })
-    expect(shared(other)).toEqual(values)
-  })
+  test.each([['db export'], ['db show --json']])(
+    'any text of "%s" imports as it was',
+    async (command) => {
+      const { random } = new VirtualCluster({ seed: 1 })
+      const pieces = [
+        ...`''' ",;|=+-@\\{}[]:0aé€😀\u00a0\ufeff\ufffd`,
+        'true',
+        'may',
+        '1E+11',
+        'key',
+      ]
+      const text = (): string =>
+        Array.from(
+          { length: random() * 6 },
+          () => pieces[Math.floor(random() * pieces.length)],
+        ).join('')
+      const values = Object.fromEntries(
+        Array.from({ length: 5000 }, () => [`${text() || 'a'}/${text() || 'b'}`, text()]),
+      )
+      await put(values)
+      const { out } = await lampfield(...command.split(' '))
+      await using other = await ServedNode.start('beta')
+      expect(await cli(['db', 'import', '-', '--node', other.url], out)).toMatchObject({
+        code: 0,
+        err: '',
+      })
+      expect(shared(other)).toEqual(values)
+    },
+  )
 })
 
 describe('import', () => {
   const values = { 'cidname/5551234': 'Zoë’s, 5 €', 'desk/104': '007', 'desk/105': '' }
   const rows = [['key', 'value'], ...Object.entries(values)]
   const table = (separator: string): string =>
-    rows.map((row) => row.map((cell) => (cell.includes(',') ? `"${cell}"` : cell)).join(separator) + '\n').join('')
+    rows
+      .map(
+        (row) =>
+          row.map((cell) => (cell.includes(',') ? `"${cell}"` : cell)).join(separator) + '\n',
+      )
+      .join('')
   const formats = {
     CSV: table(','),
     JSON: JSON.stringify(
@@ -84,7 +124,8 @@ describe('import', () => {
     'with a title': (text) => `Keys and values, 2021\n\n${text}`,
     'with CR': (text) => text.replaceAll('\n', '\r'),
     'in UTF-16': (text) => Buffer.from(`\ufeff${text}`, 'utf16le'),
-    'in Windows-1252': (text) => Buffer.from(text.replace('’', '\x92').replace('€', '\x80'), 'latin1'),
+    'in Windows-1252': (text) =>
+      Buffer.from(text.replace('’', '\x92').replace('€', '\x80'), 'latin1'),
     'with empty lines and other spaces': (text) => `\n${text.replaceAll(/ *\n/g, ' \n\n')}`,
   }
 
@@ -92,10 +133,21 @@ describe('import', () => {
     ...Object.entries(formats).flatMap(([format, text]) =>
       Object.entries(saved).map(([how, save]) => [`${format} ${how}`, save(text)] as const),
     ),
-    ...[';', '\t', '|', ' , '].map((separator) => [`CSV with ${JSON.stringify(separator)}`, table(separator)] as const),
-    ['CSV with a title and empty rows', `sep=;\nDesks/phones: all\n"Values of the 5" desks;\n;\n${table(';').replaceAll('\n', ';\n;;\n')}`],
-    ['CSV with other columns', '"Note","VALUE","Family"," Key"\nx," Zoë’s, 5 € ",cidname,5551234\n"two\nlines",007,desk,104\n,,desk,105'],
-    ['a listing with its prompts', `pbx1*CLI> database show\n${formats["Asterisk's listing"]}pbx1*CLI> \n`],
+    ...[';', '\t', '|', ' , '].map(
+      (separator) => [`CSV with ${JSON.stringify(separator)}`, table(separator)] as const,
+    ),
+    [
+      'CSV with a title and empty rows',
+      `sep=;\nDesks/phones: all\n"Values of the 5" desks;\n;\n${table(';').replaceAll('\n', ';\n;;\n')}`,
+    ],
+    [
+      'CSV with other columns',
+      '"Note","VALUE","Family"," Key"\nx," Zoë’s, 5 € ",cidname,5551234\n"two\nlines",007,desk,104\n,,desk,105',
+    ],
+    [
+      'a listing with its prompts',
+      `pbx1*CLI> database show\n${formats["Asterisk's listing"]}pbx1*CLI> \n`,
+    ],
   ])('%s gives the same values', async (_, content) => {
     expect(await imports(content)).toEqual({ code: 0, out: 'imported 3 values\n', err: '' })
     expect(shared()).toEqual(values)
@@ -133,18 +185,27 @@ describe('import', () => {
     ['a/1 : x\n/a/2 : y\n', 1, 'not a line of "database show"'],
     ['a/1,x\n', 1, 'the header key,value'],
     ['', 1, 'empty'],
-  ])('fault %#: nothing is written, and the message has the line', async (content, line, reason) => {
-    const { code, out, err } = await imports(content)
-    expect([code, out, shared()]).toEqual([2, '', {}])
-    expect(err.split('\n')).toEqual([expect.stringContaining(`${file}:${line}: `), 'lampfield: nothing was imported', ''])
-    expect(err).toContain(reason)
-  })
+  ])(
+    'fault %#: nothing is written, and the message has the line',
+    async (content, line, reason) => {
+      const { code, out, err } = await imports(content)
+      expect([code, out, shared()]).toEqual([2, '', {}])
+      expect(err.split('\n')).toEqual([
+        expect.stringContaining(`${file}:${line}: `),
+        'lampfield: nothing was imported',
+        '',
+      ])
+      expect(err).toContain(reason)
+    },
+  )
 
   test('a file that is missing, too large or full of faults gets a short answer', async () => {
     expect((await lampfield('db', 'import', `${file}.old`)).err).toContain('there is no such file')
     expect((await lampfield('db', 'import', '/dev/zero')).err).toContain('more than 50 MB')
     expect((await imports(csv(250_001))).err).toContain('more than 250,000 values')
-    expect((await imports(csv(30, '/'))).err).toMatch(/^(.*a family and a key.*\n){10}.*and 20 more faults\n.*nothing was imported\n$/)
+    expect((await imports(csv(30, '/'))).err).toMatch(
+      /^(.*a family and a key.*\n){10}.*and 20 more faults\n.*nothing was imported\n$/,
+    )
   })
 
   test('over HTTP too, one refused value keeps all from being written', async () => {
@@ -152,18 +213,28 @@ describe('import', () => {
       { key: 'a/1', value: 'x' },
       { key: 'a/2', value: '\n' },
     ])
-    await expect(wrong).rejects.toMatchObject({ code: 'invalid-argument', message: expect.stringContaining('value 2') })
+    await expect(wrong).rejects.toMatchObject({
+      code: 'invalid-argument',
+      message: expect.stringContaining('value 2'),
+    })
     expect(shared()).toEqual({})
   })
 
   test('it fits below entries_max as a whole, or writes nothing', async () => {
     await using small = await ServedNode.start('small', [], { entriesMax: 1000 })
-    const importsThere = (text: string): Promise<CliResult> => cli(['db', 'import', '-', '--data-dir', small.directory], text)
+    const importsThere = (text: string): Promise<CliResult> =>
+      cli(['db', 'import', '-', '--data-dir', small.directory], text)
     const room = 899 - small.node.stats()['entries']!
-    expect(await importsThere(csv(room + 1))).toMatchObject({ code: 1, err: expect.stringContaining('entries_max (1000)') })
+    expect(await importsThere(csv(room + 1))).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('entries_max (1000)'),
+    })
     expect(shared(small)).toEqual({})
     const both = await Promise.all([importsThere(csv(room, 'a')), importsThere(csv(room, 'b'))])
-    expect([both.map(({ code }) => code).sort((a, b) => a - b), Object.keys(shared(small)).length]).toEqual([[0, 1], room])
+    expect([
+      both.map(({ code }) => code).sort((a, b) => a - b),
+      Object.keys(shared(small)).length,
+    ]).toEqual([[0, 1], room])
     expect((await importsThere(csv(room, both[0].code === 0 ? 'a' : 'b'))).code).toBe(0)
     await small.node.set('device_state', 'PJSIP/new', 'INUSE')
   })
@@ -173,9 +244,19 @@ describe('import', () => {
     const { out } = await lampfield('db', 'export')
     await put({ 'desk/2': 'new', 'desk/3': 'new', 'desks/1': 'new' })
     await lampfield('db', 'del', 'desk', '1')
-    expect(await imports(out, 'Desk')).toMatchObject({ code: 2, err: expect.stringContaining('no value of the family Desk') })
-    expect((await imports(`${out}other/1,${'x'.repeat(1001)}\n`, 'desk')).out).toBe('imported 2 values\n')
-    expect(shared()).toEqual({ 'desk/1': 'old', 'desk/2': 'old', 'desk/3': 'new', 'desks/1': 'new' })
+    expect(await imports(out, 'Desk')).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('no value of the family Desk'),
+    })
+    expect((await imports(`${out}other/1,${'x'.repeat(1001)}\n`, 'desk')).out).toBe(
+      'imported 2 values\n',
+    )
+    expect(shared()).toEqual({
+      'desk/1': 'old',
+      'desk/2': 'old',
+      'desk/3': 'new',
+      'desks/1': 'new',
+    })
   })
 
   test('forwardings are exported, and skipped by the import, which says so', async () => {
@@ -183,17 +264,31 @@ describe('import', () => {
     const { out } = await lampfield('db', 'export')
     expect(out).toContain("CF/104,'0900123")
     await lampfield('db', 'deltree', 'CF')
-    expect((await imports(out)).out).toBe('imported 1 value\nskipped 1 call forwarding: the family CF can be set only in Asterisk\n')
+    expect((await imports(out)).out).toBe(
+      'imported 1 value\nskipped 1 call forwarding: the family CF can be set only in Asterisk\n',
+    )
     expect(shared()).toEqual({ 'desk/104': '5001' })
   })
 
   test('expired values are skipped and counted, and the others expire at their time', async () => {
     const set = vi.spyOn(served.node, 'set')
     const inAnHour = new Date(Date.now() + 3_600_000)
-    const times = ['2021-01-01 10:00', inAnHour.toISOString(), inAnHour.toLocaleString('sv'), inAnHour.getTime()]
-    const { out } = await imports(`key,value,expires\n${times.map((time, at) => `a/${at},x,${time}\n`).join('')}`)
-    expect([out, Object.keys(shared())]).toEqual(['imported 3 values\nskipped 1 expired value\n', ['a/1', 'a/2', 'a/3']])
-    expect(set.mock.calls.map(([, , , options]) => Math.round(options!.ttlMs! / 600_000))).toEqual([6, 6, 6])
+    const times = [
+      '2021-01-01 10:00',
+      inAnHour.toISOString(),
+      inAnHour.toLocaleString('sv'),
+      inAnHour.getTime(),
+    ]
+    const { out } = await imports(
+      `key,value,expires\n${times.map((time, at) => `a/${at},x,${time}\n`).join('')}`,
+    )
+    expect([out, Object.keys(shared())]).toEqual([
+      'imported 3 values\nskipped 1 expired value\n',
+      ['a/1', 'a/2', 'a/3'],
+    ])
+    expect(set.mock.calls.map(([, , , options]) => Math.round(options!.ttlMs! / 600_000))).toEqual([
+      6, 6, 6,
+    ])
   })
 
   test('100,000 values reach another server, with progress', async () => {
@@ -209,14 +304,26 @@ describe('import', () => {
     const values = Array.from({ length: 5000 }, (_, number) => ({ key: `n/${number}`, value: 'x' }))
     const stop = new AbortController()
     const headers = { 'content-type': 'application/json' }
-    await fetch(`${served.url}/api/v1/db`, { method: 'POST', headers, body: JSON.stringify({ values }), signal: stop.signal })
+    await fetch(`${served.url}/api/v1/db`, {
+      method: 'POST',
+      headers,
+      body: JSON.stringify({ values }),
+      signal: stop.signal,
+    })
     stop.abort()
     await expect.poll(() => Object.keys(shared()).length).toBe(5000)
   })
 
   test('the command fails and says so when the node stops halfway', async () => {
-    served.node.addEventListener('change', ({ detail }) => void (detail.key === 'n/600' && served.server.stop()))
-    expect(await imports(csv(5000))).toMatchObject({ code: 1, out: '', err: expect.stringContaining('repeat the command') })
+    served.node.addEventListener(
+      'change',
+      ({ detail }) => void (detail.key === 'n/600' && served.server.stop()),
+    )
+    expect(await imports(csv(5000))).toMatchObject({
+      code: 1,
+      out: '',
+      err: expect.stringContaining('repeat the command'),
+    })
   })
 
   test('with a full disk all values are set, and the command fails and says so', async () => {
@@ -225,7 +332,10 @@ describe('import', () => {
       await set(...args)
       throw new LampfieldError('not-kept', 'make room on the disk')
     })
-    expect(await imports(csv(2000))).toMatchObject({ code: 1, err: expect.stringMatching(/all values were changed.*make room/) })
+    expect(await imports(csv(2000))).toMatchObject({
+      code: 1,
+      err: expect.stringMatching(/all values were changed.*make room/),
+    })
     expect(Object.keys(shared())).toHaveLength(2000)
   })
 })
@@ -236,15 +346,23 @@ test('deltree deletes a family on all servers, and never everything', async () =
   await put({ 'user/1/desk': 'x', 'user/10/desk': 'x', 'users/1': 'x' })
   await expect.poll(() => Object.keys(shared())).toHaveLength(4)
   for (const family of ['', '/']) expect((await lampfield('db', 'deltree', family)).code).toBe(2)
-  expect(await lampfield('db', 'deltree', '*')).toEqual({ code: 1, out: '', err: 'there is no family *\n' })
+  expect(await lampfield('db', 'deltree', '*')).toEqual({
+    code: 1,
+    out: '',
+    err: 'there is no family *\n',
+  })
   expect((await lampfield('db', 'deltree', 'user', '1')).out).toBe('deleted 2 values\n')
   expect((await lampfield('db', 'deltree', '/user/')).out).toBe('deleted 1 value\n')
   await expect.poll(() => shared(other)).toEqual({ 'users/1': 'x' })
 })
 
 test("the console answers Asterisk's database commands in its words", async () => {
-  const [put, show] = example('values.md', 'database put').match(/(?<=-rx ').*(?=')/g) as [string, string]
-  const listing = '/cidname/5551234                                  : Jo Smith                 \n1 results found.'
+  const [put, show] = example('values.md', 'database put').match(/(?<=-rx ').*(?=')/g) as [
+    string,
+    string,
+  ]
+  const listing =
+    '/cidname/5551234                                  : Jo Smith                 \n1 results found.'
   const dialogue = [
     [put, 'Updated database successfully'],
     ['database put AMPUSER 104/name ""', 'Updated database successfully'],
@@ -256,27 +374,44 @@ test("the console answers Asterisk's database commands in its words", async () =
     ['DATABASE SHOW', listing],
     ['database del cidname 5551234', 'Database entry removed.'],
     ['database del cidname 5551234', 'Database entry does not exist.'],
-    ['database put CF 104 0900123', 'the family CF has the forwardings of users: set them in Asterisk'],
+    [
+      'database put CF 104 0900123',
+      'the family CF has the forwardings of users: set them in Asterisk',
+    ],
     ['database put desk 104', 'Usage: database put <family> <key> <value>'],
     ['database show a b c', 'Usage: database show [family] [keytree]'],
   ]
-  const { out } = await cli(['console', '--data-dir', served.directory], dialogue.map(([line]) => `${line}\n`).join(''))
+  const { out } = await cli(
+    ['console', '--data-dir', served.directory],
+    dialogue.map(([line]) => `${line}\n`).join(''),
+  )
   expect(out).toBe(dialogue.map(([, answer]) => `${answer}\n`).join(''))
-  expect(await lampfield('-rx', 'database get cidname 5551234')).toEqual({ code: 1, out: 'Database entry not found.\n', err: '' })
+  expect(await lampfield('-rx', 'database get cidname 5551234')).toEqual({
+    code: 1,
+    out: 'Database entry not found.\n',
+    err: '',
+  })
 })
 
 describe('expiry', () => {
   async function expectShown(expiresAt: number): Promise<void> {
     const local = new Date(expiresAt).toLocaleString('sv')
     const visitor = { key: 'visitor/1', value: 'lobby', expiresAt }
-    expect((await lampfield('db', 'show')).out).toBe(`KEY        VALUE  EXPIRES\ndesk/104   5001   -\nvisitor/1  lobby  ${local}\n`)
-    expect(JSON.parse((await lampfield('db', 'show', '--json')).out)).toEqual([{ key: 'desk/104', value: '5001' }, visitor])
+    expect((await lampfield('db', 'show')).out).toBe(
+      `KEY        VALUE  EXPIRES\ndesk/104   5001   -\nvisitor/1  lobby  ${local}\n`,
+    )
+    expect(JSON.parse((await lampfield('db', 'show', '--json')).out)).toEqual([
+      { key: 'desk/104', value: '5001' },
+      visitor,
+    ])
     expect(await served.client.value('visitor/1')).toEqual(visitor)
     expect(await (await fetch(`${served.url}/api/v1/db?expiring=true`)).json()).toEqual([visitor])
     expect((await lampfield('explain', 'visitor/1')).out).toMatch(
       new RegExp(`^visitor/1 is lobby until ${local}\\. .*\n.*EXPIRES\n.*${local}\n$`),
     )
-    expect((await lampfield('db', 'export')).out).toContain(`visitor/1,lobby,'${new Date(expiresAt).toISOString()}\n`)
+    expect((await lampfield('db', 'export')).out).toContain(
+      `visitor/1,lobby,'${new Date(expiresAt).toISOString()}\n`,
+    )
     expect((await lampfield('db', 'show', 'desk')).out).toBe('KEY       VALUE\ndesk/104  5001\n')
   }
 
@@ -288,7 +423,11 @@ describe('expiry', () => {
     vi.spyOn(node, 'list').mockReturnValue([desk!, { ...visitor!, expiresAt }])
     vi.spyOn(node, 'explain').mockImplementation((channel, key) => {
       const explanation = explain(channel, key)
-      return { ...explanation, expiresAt, entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })) }
+      return {
+        ...explanation,
+        expiresAt,
+        entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })),
+      }
     })
     await expectShown(expiresAt)
   })
@@ -304,7 +443,10 @@ describe('expiry', () => {
     await expectShown(expiresAt!)
     for (const command of ['db export', 'db show --json']) {
       await using other = await ServedNode.start('gamma')
-      await cli(['db', 'import', '-', '--data-dir', other.directory], (await lampfield(...command.split(' '))).out)
+      await cli(
+        ['db', 'import', '-', '--data-dir', other.directory],
+        (await lampfield(...command.split(' '))).out,
+      )
       expect(await other.client.values()).toEqual([
         { key: 'desk/104', value: '5001' },
         { key: 'visitor/1', value: 'lobby', expiresAt: inEightHours },

@@ -22,26 +22,49 @@ beforeAll(async () => {
 })
 afterAll(() => node.stop())
 
-test.runIf(has('root', 'mount'))('db export fails when the disk takes only a part of its output', async (t) => {
-  await client.importValues(Array.from({ length: 3000 }, (_, index) => ({ key: `book/${index}`, value: 'x'.repeat(20) })))
-  const disk = join(directory, 'disk')
-  mkdirSync(disk)
-  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32k', 'tmpfs', disk])
-  t.onTestFinished(() => void execFileSync('umount', [disk]))
+test.runIf(has('root', 'mount'))(
+  'db export fails when the disk takes only a part of its output',
+  async (t) => {
+    await client.importValues(
+      Array.from({ length: 3000 }, (_, index) => ({ key: `book/${index}`, value: 'x'.repeat(20) })),
+    )
+    const disk = join(directory, 'disk')
+    mkdirSync(disk)
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32k', 'tmpfs', disk])
+    t.onTestFinished(() => void execFileSync('umount', [disk]))
 
-  const command = [process.execPath, await bundle('src/cli/main.ts'), 'db', 'export', '--data-dir', data]
-  const { status, stderr } = spawnSync('sh', ['-c', '"$@" >values.csv', 'sh', ...command], { cwd: disk, encoding: 'utf8' })
-  expect(stderr).toBe('lampfield: the output cannot be written: the disk is full\n')
-  expect(status).toBe(1)
-})
+    const command = [
+      process.execPath,
+      await bundle('src/cli/main.ts'),
+      'db',
+      'export',
+      '--data-dir',
+      data,
+    ]
+    const { status, stderr } = spawnSync('sh', ['-c', '"$@" >values.csv', 'sh', ...command], {
+      cwd: disk,
+      encoding: 'utf8',
+    })
+    expect(stderr).toBe('lampfield: the output cannot be written: the disk is full\n')
+    expect(status).toBe(1)
+  },
+)
 
 test('unset says when it deletes on all servers', async () => {
   for (const device of ['Custom:night', 'Custom:door']) await ask('set', device, 'INUSE')
   await ask('mwi', 'set', '100', '1')
 
   expect(await ask('unset', 'Custom:door')).toEqual({ code: 0, out: '', err: '' })
-  expect(await ask('unset', 'Custom:night')).toEqual({ code: 0, out: 'deleted Custom:night on all servers\n', err: '' })
-  expect(await ask('mwi', 'unset', '100')).toEqual({ code: 0, out: 'deleted 100@default on all servers\n', err: '' })
+  expect(await ask('unset', 'Custom:night')).toEqual({
+    code: 0,
+    out: 'deleted Custom:night on all servers\n',
+    err: '',
+  })
+  expect(await ask('mwi', 'unset', '100')).toEqual({
+    code: 0,
+    out: 'deleted 100@default on all servers\n',
+    err: '',
+  })
 })
 
 test('forget names the mailboxes that it deletes', async () => {
@@ -52,7 +75,11 @@ test('forget names the mailboxes that it deletes', async () => {
   await expect.poll(() => client.mailbox('200@default')).toBeDefined()
   await other.stop()
 
-  expect(await ask('forget', 'lyon')).toEqual({ code: 0, out: 'deleted its mailboxes on all servers: 200@default\n', err: '' })
+  expect(await ask('forget', 'lyon')).toEqual({
+    code: 0,
+    out: 'deleted its mailboxes on all servers: 200@default\n',
+    err: '',
+  })
 })
 
 test.each([

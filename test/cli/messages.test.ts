@@ -11,7 +11,8 @@ const conf = join(directory, 'lampfield.conf')
 const served = await ServedNode.start('messages')
 afterAll(() => served[Symbol.asyncDispose]())
 
-const ask = (...args: string[]): Promise<CliResult> => cli([...args, '--data-dir', served.directory])
+const ask = (...args: string[]): Promise<CliResult> =>
+  cli([...args, '--data-dir', served.directory])
 
 function check(text: string, ...flags: string[]): Promise<CliResult> {
   writeFileSync(conf, text)
@@ -27,13 +28,18 @@ function hookWith(text: string): string {
 test('peers with an address is corrected to peer, and with the peer IDs of 0.1 it is obsolete', async () => {
   const warning = `${conf}:2: peers is not a setting, so this line has no effect: write peer = 10.0.0.2\n`
   expect(await check('[general]\npeers = 10.0.0.2')).toMatchObject({ code: 0, out: warning })
-  expect((await check(`[general]\npeers = 12D3KooW${'a'.repeat(44)}, 12D3KooW${'b'.repeat(44)}`)).out).toContain('remove the line')
+  expect(
+    (await check(`[general]\npeers = 12D3KooW${'a'.repeat(44)}, 12D3KooW${'b'.repeat(44)}`)).out,
+  ).toContain('remove the line')
 })
 
 test('config check prints 20 faults and counts the others', async () => {
   const text = `[general]\n${'colour = red\n'.repeat(500)}`
   const { code, out } = await check(text)
-  expect([code, out.trimEnd().split('\n').slice(19)]).toEqual([1, [expect.stringContaining(':21: colour'), 'and 480 more faults']])
+  expect([code, out.trimEnd().split('\n').slice(19)]).toEqual([
+    1,
+    [expect.stringContaining(':21: colour'), 'and 480 more faults'],
+  ])
   expect((await cli(['start', '--config', conf])).err).toMatch(/and 480 more faults\n$/)
   expect(JSON.parse((await check(text, '--json')).out)).toHaveLength(500)
 })
@@ -58,7 +64,9 @@ test('a node runs with a hook that cannot be started, and logs why', async (t) =
   t.onTestFinished(() => void node.process.kill('SIGKILL'))
   await cli(['set', 'Custom:a', 'INUSE', '--data-dir', data])
   await expect.poll(node.log).toMatch(/failed for device_state Custom:a: /)
-  expect(node.log()).toMatch(/cannot run: it has Windows line ends[^]*Custom:a: it has Windows line ends/)
+  expect(node.log()).toMatch(
+    /cannot run: it has Windows line ends[^]*Custom:a: it has Windows line ends/,
+  )
   // Linux does not run a file that is open for writing.
   writeFileSync(hook, '#!/bin/sh\ntrue\n')
   const descriptor = openSync(hook, 'a')
@@ -74,7 +82,8 @@ test.for([17_000, 1_000_000])('a value of %d characters is too long', async (len
 })
 
 test('blanks that were pasted with the name of a device make no second device', async () => {
-  for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b']) await ask('set', name, 'INUSE')
+  for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b'])
+    await ask('set', name, 'INUSE')
   expect(await served.client.deviceStates('*z*')).toEqual([{ name: 'Custom:z', state: 'INUSE' }])
   // An earlier release kept them.
   await served.node.set('device_state', 'Custom:y ', 'BUSY')
@@ -87,7 +96,9 @@ test('--for takes several units, and says its limit in them', async () => {
   const set = vi.spyOn(served.node, 'set')
   for (const duration of ['1h30m', '1H 30M', '90m']) {
     expect(await ask('set', 'Custom:backup', 'INUSE', '--for', duration)).toMatchObject({ code: 0 })
-    expect(set).toHaveBeenLastCalledWith('device_state', 'Custom:backup', 'INUSE', { ttlMs: 5_400_000 })
+    expect(set).toHaveBeenLastCalledWith('device_state', 'Custom:backup', 'INUSE', {
+      ttlMs: 5_400_000,
+    })
   }
   const { code, err } = await ask('set', 'Custom:backup', 'INUSE', '--for', '30d')
   expect([code, err]).toEqual([2, expect.stringContaining('--for takes 1s to 24d, not 30d')])
@@ -106,6 +117,10 @@ test('asterisk setup says that there is no Asterisk, and asterisk status leads t
   vi.stubEnv('PATH', directory)
   t.onTestFinished(() => void vi.unstubAllEnvs())
   writeFileSync(conf, '')
-  expect((await cli(['asterisk', 'setup', '--dry-run', '--config', conf])).err).toMatch(/asterisk is not in PATH: install Asterisk/)
-  expect((await ask('asterisk', 'status')).err).toMatch(/no bridge to an Asterisk: run "lampfield asterisk setup"/)
+  expect((await cli(['asterisk', 'setup', '--dry-run', '--config', conf])).err).toMatch(
+    /asterisk is not in PATH: install Asterisk/,
+  )
+  expect((await ask('asterisk', 'status')).err).toMatch(
+    /no bridge to an Asterisk: run "lampfield asterisk setup"/,
+  )
 })

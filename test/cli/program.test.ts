@@ -8,8 +8,16 @@ import { cli } from './cli.ts'
 const directory = makeDirectory()
 
 test('a usage error has one line and the exit code 2', async () => {
-  expect(await cli(['get'])).toEqual({ code: 2, out: '', err: "lampfield: missing required argument 'device'\n" })
-  expect(await cli(['get', 'x', '--data-dir', ''])).toEqual({ code: 2, out: '', err: 'lampfield: --data-dir: the value is missing\n' })
+  expect(await cli(['get'])).toEqual({
+    code: 2,
+    out: '',
+    err: "lampfield: missing required argument 'device'\n",
+  })
+  expect(await cli(['get', 'x', '--data-dir', ''])).toEqual({
+    code: 2,
+    out: '',
+    err: 'lampfield: --data-dir: the value is missing\n',
+  })
   expect(await cli(['set', 'Custom:x', 'IN_USE'])).toMatchObject({
     code: 2,
     err: expect.stringMatching(/^lampfield: "IN_USE" is not a device state: use one of/),
@@ -35,13 +43,19 @@ test('keygen writes a key that only its owner can read, and never overwrites one
   const file = join(directory, 'new', 'cluster.key')
   expect(await cli(['keygen', file])).toMatchObject({ code: 0 })
   expect(statSync(file).mode & 0o777).toBe(0o600)
-  expect(await cli(['keygen', file])).toMatchObject({ code: 1, err: expect.stringMatching(/ exists, and a key is never overwritten: /) })
+  expect(await cli(['keygen', file])).toMatchObject({
+    code: 1,
+    err: expect.stringMatching(/ exists, and a key is never overwritten: /),
+  })
 })
 
 test('config check names each fault with its line', async () => {
   const file = join(directory, 'lampfield.conf')
   writeFileSync(file, '[general]\nname =\n')
-  expect(await cli(['config', 'check', file])).toMatchObject({ code: 1, out: `${file}:2: the value is missing\n` })
+  expect(await cli(['config', 'check', file])).toMatchObject({
+    code: 1,
+    out: `${file}:2: the value is missing\n`,
+  })
   expect(JSON.parse((await cli(['config', 'check', file, '--json'])).out)).toEqual([
     { severity: 'fault', source: `${file}:2`, sentence: 'the value is missing' },
   ])
@@ -51,7 +65,10 @@ test('config check names each fault with its line', async () => {
     out: `${file}:3: the token file ${directory}/nowhere cannot be read: there is no such file (ENOENT)\n`,
   })
   writeFileSync(file, (await cli(['config', 'sample'])).out)
-  expect(await cli(['config', 'check', file])).toMatchObject({ code: 0, out: `${file} is correct\n` })
+  expect(await cli(['config', 'check', file])).toMatchObject({
+    code: 0,
+    out: `${file} is correct\n`,
+  })
 })
 
 test('a node on another machine is asked only by commands that ask a node', async () => {

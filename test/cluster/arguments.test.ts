@@ -4,13 +4,17 @@ import { VirtualCluster } from 'lampfield/testing'
 import { expect, onTestFinished, test, vi } from 'vitest'
 
 /** Without types, as such an application has it. */
-const { createNode, defineChannel, isFiniteNumber, LampfieldError, latestReducer, maxReducer } = lampfield as any
+const { createNode, defineChannel, isFiniteNumber, LampfieldError, latestReducer, maxReducer } =
+  lampfield as any
 
-const refusal = (message: RegExp): unknown => expect.objectContaining({ code: 'invalid-argument', message: expect.stringMatching(message) })
+const refusal = (message: RegExp): unknown =>
+  expect.objectContaining({ code: 'invalid-argument', message: expect.stringMatching(message) })
 
 function collectWarnings(): string[] {
   const warnings: string[] = []
-  const spy = vi.spyOn(process, 'emitWarning').mockImplementation((warning) => void warnings.push(String(warning)))
+  const spy = vi
+    .spyOn(process, 'emitWarning')
+    .mockImplementation((warning) => void warnings.push(String(warning)))
   onTestFinished(() => spy.mockRestore())
   return warnings
 }
@@ -39,7 +43,9 @@ test('a lasting channel with a reducer that combines is a warning', () => {
   defineChannel({ name: 'flags', value: isFiniteNumber, lasting: true })
   defineChannel({ name: 'notes', value: isFiniteNumber, lasting: true, reducer: latestReducer() })
   defineChannel({ name: 'record', value: isFiniteNumber, lasting: true, reducer: maxReducer })
-  expect(warnings).toEqual([expect.stringMatching(/record is lasting, so its reducer max gets only the newest value/)])
+  expect(warnings).toEqual([
+    expect.stringMatching(/record is lasting, so its reducer max gets only the newest value/),
+  ])
 })
 
 test('an unknown option is one warning, with the nearest name', async () => {
@@ -49,7 +55,9 @@ test('an unknown option is one warning, with the nearest name', async () => {
   const node = await startNode()
   for (const device of ['a', 'b']) await node.set('device_state', device, 'INUSE', { ttl: 5 })
   const nearest = warnings.map((warning) =>
-    /no option (\w+), and ignores it: (?:did you mean (\w+)\?|it has \w+, )/.exec(warning)?.slice(1),
+    /no option (\w+), and ignores it: (?:did you mean (\w+)\?|it has \w+, )/
+      .exec(warning)
+      ?.slice(1),
   )
   expect(nearest).toEqual([
     ['key', 'clusterKey'],
@@ -66,34 +74,63 @@ test('a cluster key in hexadecimal digits is the same key as its bytes', async (
   const [digits, local] = ['0aF1'.repeat(16), { mdns: false, listen: ['127.0.0.1:0'] }]
   await using a = createNode({ ...local, clusterKey: `${digits}\r\n` })
   await a.start()
-  await using b = createNode({ ...local, clusterKey: Buffer.from(digits, 'hex'), peers: a.addresses() })
+  await using b = createNode({
+    ...local,
+    clusterKey: Buffer.from(digits, 'hex'),
+    peers: a.addresses(),
+  })
   await b.start()
   await b.until(() => b.members().length === 2)
-  expect(() => createNode({ clusterKey: digits.slice(1) })).toThrow(refusal(/64 hexadecimal digits, and this one has 63 characters$/))
-  for (const clusterKey of ['', null]) expect(() => createNode({ clusterKey })).toThrow(refusal(/hexadecimal/))
+  expect(() => createNode({ clusterKey: digits.slice(1) })).toThrow(
+    refusal(/64 hexadecimal digits, and this one has 63 characters$/),
+  )
+  for (const clusterKey of ['', null])
+    expect(() => createNode({ clusterKey })).toThrow(refusal(/hexadecimal/))
 })
 
 test('a wrong type is refused by its name', async () => {
-  expect(() => createNode({ peers: 'pbx2' })).toThrow(refusal(/option peers of createNode must be an array of strings, and is a string/))
-  expect(() => createNode({ mdns: 'false' })).toThrow(refusal(/option mdns of createNode must be true or false/))
-  expect(() => createNode({ heartbeatMs: 'fast' })).toThrow(refusal(/option heartbeatMs of createNode must be a number/))
+  expect(() => createNode({ peers: 'pbx2' })).toThrow(
+    refusal(/option peers of createNode must be an array of strings, and is a string/),
+  )
+  expect(() => createNode({ mdns: 'false' })).toThrow(
+    refusal(/option mdns of createNode must be true or false/),
+  )
+  expect(() => createNode({ heartbeatMs: 'fast' })).toThrow(
+    refusal(/option heartbeatMs of createNode must be a number/),
+  )
   const node = await startNode({ heartbeatMs: '500' })
-  await expect(node.set('device_state', 104, 'INUSE')).rejects.toThrow(refusal(/a key must be a string, and is a number/))
-  await expect(node.set('device_state', 'a', 'INUSE', { time: new Date() })).rejects.toThrow(refusal(/option time of set/))
+  await expect(node.set('device_state', 104, 'INUSE')).rejects.toThrow(
+    refusal(/a key must be a string, and is a number/),
+  )
+  await expect(node.set('device_state', 'a', 'INUSE', { time: new Date() })).rejects.toThrow(
+    refusal(/option time of set/),
+  )
 })
 
 test('no value in any place of any call gives another error than a LampfieldError', async () => {
   collectWarnings()
   const signal = AbortSignal.abort()
   const node = await startNode({ latestDevices: ['Custom:*'] })
-  const definition = { name: 'calls', value: isFiniteNumber, reducer: maxReducer, lasting: false, persistent: false, rule: 'max' }
+  const definition = {
+    name: 'calls',
+    value: isFiniteNumber,
+    reducer: maxReducer,
+    lasting: false,
+    persistent: false,
+    rule: 'max',
+  }
   const options =
     'cluster entityId name dataDirectory channels latestDevices listen peers mdns clusterKey admit heartbeatMs entriesMax log clock'
   const calls: Record<string, unknown[]> = {
     createNode: [Object.fromEntries(options.split(' ').map((name) => [name, undefined]))],
     defineChannel: [definition],
     start: [{ signal: undefined, prepare: undefined }],
-    set: ['device_state', 'Custom:a', 'INUSE', { kept: true, time: 1, ttlMs: 1, signal: undefined }],
+    set: [
+      'device_state',
+      'Custom:a',
+      'INUSE',
+      { kept: true, time: 1, ttlMs: 1, signal: undefined },
+    ],
     unset: ['device_state', 'Custom:a'],
     own: ['device_state', 'Custom:a'],
     get: ['device_state', 'Custom:a'],
@@ -117,10 +154,15 @@ test('no value in any place of any call gives another error than a LampfieldErro
   const raw: string[] = []
   for (const [name, right] of Object.entries(calls)) {
     for (const args of withOneWrong(right)) {
-      const call = async (): Promise<unknown> => ((lampfield as any)[name] ?? node[name]).apply(node, args)
+      const call = async (): Promise<unknown> =>
+        ((lampfield as any)[name] ?? node[name]).apply(node, args)
       // Some calls are right all the same, and wait.
-      const outcome = await Promise.race([call().catch((error: unknown) => error), new Promise(setImmediate)])
-      if (outcome instanceof Error && !(outcome instanceof LampfieldError)) raw.push(`${name}: ${outcome.message}`)
+      const outcome = await Promise.race([
+        call().catch((error: unknown) => error),
+        new Promise(setImmediate),
+      ])
+      if (outcome instanceof Error && !(outcome instanceof LampfieldError))
+        raw.push(`${name}: ${outcome.message}`)
     }
   }
   expect(raw).toEqual([])
@@ -131,17 +173,23 @@ function withOneWrong(right: readonly unknown[]): unknown[][] {
   return [undefined, null, 7, 'text', true, [null], [7], {}, Symbol('wrong')].flatMap((wrong) =>
     right.flatMap((argument, index) => {
       const fields = typeof argument === 'object' ? Object.keys(argument!) : []
-      return [wrong, ...fields.map((field) => ({ ...(argument as object), [field]: wrong }))].map((each) => right.with(index, each))
+      return [wrong, ...fields.map((field) => ({ ...(argument as object), [field]: wrong }))].map(
+        (each) => right.with(index, each),
+      )
     }),
   )
 }
 
 test('the rule for channel names says that all letters are lower-case', () => {
-  expect(() => defineChannel({ name: 'rateLimit', value: isFiniteNumber })).toThrow(refusal(/32 lower-case letters, digits.*rate_limit/))
+  expect(() => defineChannel({ name: 'rateLimit', value: isFiniteNumber })).toThrow(
+    refusal(/32 lower-case letters, digits.*rate_limit/),
+  )
 })
 
 test('a partition of servers that do not exist is refused', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   await cluster.add(2)
-  expect(() => cluster.hub.partition(['server1'], ['b'])).toThrow(refusal(/no server b: the servers are server1, server2/))
+  expect(() => cluster.hub.partition(['server1'], ['b'])).toThrow(
+    refusal(/no server b: the servers are server1, server2/),
+  )
 })

@@ -35,7 +35,8 @@ test('at the limit the newest names of the server with the most entries are refu
   const [a, b] = await cluster.add(2, { entriesMax: 50 })
   await cluster.settle()
   let refused = 0
-  for (let call = 0; call < 80; call += 1) await a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE').catch(() => (refused += 1))
+  for (let call = 0; call < 80; call += 1)
+    await a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE').catch(() => (refused += 1))
   await cluster.pass(2000)
   expect(refused).toBe(35)
   // Known devices can still change, and other servers can add new ones.
@@ -45,7 +46,9 @@ test('at the limit the newest names of the server with the most entries are refu
   for (const { node } of [a!, b!]) {
     expect(node.list('device_state')).toHaveLength(46)
     expect(node.get('device_state', 'AudioSocket/0')).toBe('RINGING')
-    expect((await cluster.letRun(node.check())).alarms.join()).toMatch(/^server1 .*cannot add names/)
+    expect((await cluster.letRun(node.check())).alarms.join()).toMatch(
+      /^server1 .*cannot add names/,
+    )
   }
   expect((await cluster.letRun(a!.node.check())).alarms.join()).toContain('such as AudioSocket/45')
 })
@@ -92,7 +95,8 @@ test('a server that gets another entity ID takes its entries along', async () =>
 test('sites that reach only the head office keep the lamps of each other while its server restarts', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const [office, ...sites] = await cluster.add(6)
-  for (const { name } of sites) for (const other of sites) if (other.name !== name) cluster.hub.cut(name, other.name)
+  for (const { name } of sites)
+    for (const other of sites) if (other.name !== name) cluster.hub.cut(name, other.name)
   await cluster.settle(30_000)
   for (const { node, name } of sites) void node.set('device_state', `PJSIP/${name}`, 'INUSE')
   await cluster.pass(10_000)
@@ -144,7 +148,10 @@ test('a machine that is set back to a snapshot with its memory is heard again at
   expect(await cluster.until(() => [b!, c!].every(isRight), 3000)).toBeDefined()
   void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
   await cluster.pass(100)
-  expect([b!, c!].map(({ node }) => node.get('device_state', 'PJSIP/alice'))).toEqual(['RINGING', 'RINGING'])
+  expect([b!, c!].map(({ node }) => node.get('device_state', 'PJSIP/alice'))).toEqual([
+    'RINGING',
+    'RINGING',
+  ])
   expect(b!.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
 })
 
@@ -164,7 +171,8 @@ test.each(['before', 'after'])(
     cluster.hub.cut(a!.name, b!.name)
     a!.kill({ power: true })
     a!.isSetBack = true
-    const setBack = (): Promise<void> => a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
+    const setBack = (): Promise<void> =>
+      a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
     const [c] = await cluster.add(1)
     const shown: unknown[] = []
     c!.node.addEventListener('change', ({ detail }) => shown.push(detail.after))
@@ -186,7 +194,9 @@ test('a server whose clock is wrong is named', async () => {
   await cluster.settle()
   await cluster.pass(10_000)
   const { alarms } = await cluster.letRun(b!.node.check())
-  expect(alarms.join()).toMatch(/^The clock of server1 .*is 10 minutes ahead of that of this server/)
+  expect(alarms.join()).toMatch(
+    /^The clock of server1 .*is 10 minutes ahead of that of this server/,
+  )
   a!.clockOffsetMs = 1000
   expect((await cluster.letRun(b!.node.check())).alarms).toEqual([])
 })
@@ -202,7 +212,11 @@ test('a node can take another entity ID while the disk is full, and writes it wh
     for (const each of refused) disk.set(...each)
     refused.clear()
   }
-  const storage = async (): Promise<Storage> => ({ read: async () => new Map(), write, close: async () => {} })
+  const storage = async (): Promise<Storage> => ({
+    read: async () => new Map(),
+    write,
+    close: async () => {},
+  })
   const [a] = await cluster.add(1, { entityId: undefined, storage, mdns: false })
   isFull = true
   await a!.node.useEntity('02:00:00:00:99:99')
@@ -220,10 +234,12 @@ test('at the limit a server keeps its lamps when it fills its share, or returns 
   const [a, b, c] = await cluster.add(3, { entriesMax: 100, latestDevices: ['Custom:night'] })
   await cluster.settle()
   const fill = async ({ name, node }: VirtualServer): Promise<void> => {
-    for (let device = 0; device < 200; device += 1) await node.set('device_state', `PJSIP/${name}-${device}`, 'INUSE').catch(() => {})
+    for (let device = 0; device < 200; device += 1)
+      await node.set('device_state', `PJSIP/${name}-${device}`, 'INUSE').catch(() => {})
     await cluster.pass(2000)
   }
-  const shown = (): number[] => [a!, b!].map(({ name }) => c!.node.list('device_state', `PJSIP/${name}-*`).length)
+  const shown = (): number[] =>
+    [a!, b!].map(({ name }) => c!.node.list('device_state', `PJSIP/${name}-*`).length)
   await fill(a!)
   await fill(b!)
   expect(shown()).toEqual([90, 30])
@@ -247,7 +263,8 @@ test('servers with a higher limit cannot fill the memory of another one together
   const [reader] = await cluster.add(1, { entriesMax: 50 })
   await cluster.settle()
   for (const { name, node } of large)
-    for (let device = 0; device < 50; device += 1) void node.set('device_state', `${name}/${device}`, 'INUSE')
+    for (let device = 0; device < 50; device += 1)
+      void node.set('device_state', `${name}/${device}`, 'INUSE')
   await cluster.pass(3000)
   void small!.node.set('device_state', 'PJSIP/alice', 'INUSE')
   await cluster.pass(3000)
@@ -301,11 +318,16 @@ test.each([0, 1, 2, 3])(
 test("after a cut two servers meet again at once, although they share Docker's address with two that are off", async (t) => {
   const { addresses, dial } = VirtualNetwork.prototype
   t.onTestFinished(() => void vi.restoreAllMocks())
-  vi.spyOn(VirtualNetwork.prototype, 'addresses').mockImplementation(function (this: VirtualNetwork) {
+  vi.spyOn(VirtualNetwork.prototype, 'addresses').mockImplementation(function (
+    this: VirtualNetwork,
+  ) {
     return [...addresses.call(this), '/docker/1']
   })
   // A real host that is off does not answer, so a dial fails only at its time limit.
-  vi.spyOn(VirtualNetwork.prototype, 'dial').mockImplementation(async function (this: VirtualNetwork, ...args) {
+  vi.spyOn(VirtualNetwork.prototype, 'dial').mockImplementation(async function (
+    this: VirtualNetwork,
+    ...args
+  ) {
     return (await dial.apply(this, args)) ?? pause(this.lan.clock, 3000).then(() => undefined)
   })
   const cluster = new VirtualCluster({ seed: 1 })
@@ -329,7 +351,11 @@ test('a check finds no fault in a site that is heard through the head office, un
   const [, site, other] = await cluster.add(3)
   cluster.hub.cut('server2', 'server3')
   await cluster.pass(15_000)
-  const relayed = { name: 'server3', verdict: 'unreachable', findings: [expect.stringContaining('arrive through other servers')] }
+  const relayed = {
+    name: 'server3',
+    verdict: 'unreachable',
+    findings: [expect.stringContaining('arrive through other servers')],
+  }
   expect(await cluster.letRun(site!.node.check())).toMatchObject({
     agreed: true,
     members: expect.arrayContaining([expect.objectContaining(relayed)]),
@@ -339,12 +365,15 @@ test('a check finds no fault in a site that is heard through the head office, un
   expect(await cluster.letRun(site!.node.check())).toMatchObject({ agreed: false })
 })
 
-test.for([600, 610, 620])('after a cut of %i s, servers connect as soon as they hear each other', async (seconds) => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  await cluster.add(2)
-  await cluster.settle()
-  cluster.hub.partition(['server1'])
-  await cluster.pass(1000 * seconds)
-  cluster.hub.heal()
-  expect(await cluster.settle(1500)).toBeDefined()
-})
+test.for([600, 610, 620])(
+  'after a cut of %i s, servers connect as soon as they hear each other',
+  async (seconds) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    await cluster.add(2)
+    await cluster.settle()
+    cluster.hub.partition(['server1'])
+    await cluster.pass(1000 * seconds)
+    cluster.hub.heal()
+    expect(await cluster.settle(1500)).toBeDefined()
+  },
+)

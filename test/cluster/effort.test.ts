@@ -1,4 +1,7 @@
-/** What a node spends, counted in messages, timers and dials. How long these take is a matter of the bench. */
+/**
+ * What a node spends, counted in messages, timers and dials. How long these take is a matter of the
+ * bench.
+ */
 import { VirtualCluster } from 'lampfield/testing'
 import { afterEach, expect, test, vi } from 'vitest'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
@@ -37,7 +40,8 @@ test('a burst that comes in several turns fills its messages, and its end does n
   const { cluster, writer, reader, published } = await restingPair()
   const write = (first: number): void => {
     if (first < 2800) cluster.clock.after(0, () => write(first + 200))
-    for (let key = first; key < first + 200; key += 1) void writer.set('device_state', `PJSIP/${key}`, 'INUSE')
+    for (let key = first; key < first + 200; key += 1)
+      void writer.set('device_state', `PJSIP/${key}`, 'INUSE')
   }
   write(0)
   await cluster.pass(3)
@@ -55,7 +59,9 @@ test('a node that is alone sleeps between its heartbeats, also after the others 
   expect(timers.mock.calls.length / 60).toBeLessThan(2.5)
 })
 
-test('a node does not dial a host that is just connecting with it, and does so if that comes to nothing', async ({ onTestFinished }) => {
+test('a node does not dial a host that is just connecting with it, and does so if that comes to nothing', async ({
+  onTestFinished,
+}) => {
   let isArriving = true
   Object.assign(VirtualNetwork.prototype, { isArriving: () => isArriving })
   onTestFinished(() => void Reflect.deleteProperty(VirtualNetwork.prototype, 'isArriving'))

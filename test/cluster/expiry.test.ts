@@ -65,7 +65,8 @@ test('a lasting value ends too, but not the one that another server has set sinc
   await cluster.pass(10_000)
   await a.start()
   await cluster.pass(10_000)
-  for (const { node } of [a, b]) expect(node.list('shared_db')).toEqual([{ key: 'desk/2', value: 'b' }])
+  for (const { node } of [a, b])
+    expect(node.list('shared_db')).toEqual([{ key: 'desk/2', value: 'b' }])
 })
 
 test('a state ends with the signal of its last set, and does not return after a restart', async () => {
@@ -79,22 +80,32 @@ test('a state ends with the signal of its last set, and does not return after a 
   second.abort()
   await cluster.pass(100)
   expect(lamp(b)).toBeUndefined()
-  await expect(a.node.set('device_state', 'Custom:job', 'INUSE', { signal: first.signal })).rejects.toMatchObject({ code: 'aborted' })
+  await expect(
+    a.node.set('device_state', 'Custom:job', 'INUSE', { signal: first.signal }),
+  ).rejects.toMatchObject({ code: 'aborted' })
   await a.node.set('device_state', 'Custom:job', 'INUSE', { signal: new AbortController().signal })
   a.kill()
   await a.start()
   expect(lamp(a)).toBeUndefined()
 })
 
-test.each([0, -1, Number.NaN, 25 * 86_400_000])('ttlMs of %d is refused, and nothing is set', async (ttlMs) => {
-  const [, a] = await startTwo()
-  await expect(a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs })).rejects.toMatchObject({ code: 'invalid-argument' })
-  expect(lamp(a)).toBeUndefined()
-})
+test.each([0, -1, Number.NaN, 25 * 86_400_000])(
+  'ttlMs of %d is refused, and nothing is set',
+  async (ttlMs) => {
+    const [, a] = await startTwo()
+    await expect(
+      a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs }),
+    ).rejects.toMatchObject({ code: 'invalid-argument' })
+    expect(lamp(a)).toBeUndefined()
+  },
+)
 
 test('of a pair with one entity ID the node counts that does not stand by, without an alarm unless both work', async () => {
   const [cluster, a, other] = await startTwo()
-  const [b] = (await cluster.add(1, { channels: ['device_state', 'shared_db'], entityId: entityIdOf(1) })) as [VirtualServer]
+  const [b] = (await cluster.add(1, {
+    channels: ['device_state', 'shared_db'],
+    entityId: entityIdOf(1),
+  })) as [VirtualServer]
   await b.stop()
   await a.node.set('device_state', 'Custom:job', 'INUSE')
   await cluster.pass(5000)

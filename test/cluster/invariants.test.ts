@@ -4,12 +4,16 @@ import { expect, test } from 'vitest'
 import { forge, garble, uncompressed } from './hostile.ts'
 
 const lamp = 'PJSIP/alice'
-const stateOf = ({ node }: VirtualServer, device = lamp): string | undefined => node.get('device_state', device)
+const stateOf = ({ node }: VirtualServer, device = lamp): string | undefined =>
+  node.get('device_state', device)
 
 /** Everything that a server shows of a device from now on. */
 function recordOf({ node }: VirtualServer, device = lamp): (string | undefined)[] {
   const record: (string | undefined)[] = []
-  node.addEventListener('change', ({ detail }) => void (detail.key === device && record.push(detail.after as string | undefined)))
+  node.addEventListener(
+    'change',
+    ({ detail }) => void (detail.key === device && record.push(detail.after as string | undefined)),
+  )
   return record
 }
 
@@ -29,7 +33,9 @@ test('invariant 1: both sides of a network that was cut agree soon after it is w
   await cluster.pass(1000)
   expect([a, b, c].map((server) => stateOf(server!))).toEqual(['RINGING', 'INUSE', 'INUSE'])
   cluster.hub.heal()
-  expect(await cluster.until(() => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'), 2000)).toBeDefined()
+  expect(
+    await cluster.until(() => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'), 2000),
+  ).toBeDefined()
 })
 
 test('invariant 2: the order in which reports arrive does not matter', async () => {
@@ -42,7 +48,8 @@ test('invariant 2: the order in which reports arrive does not matter', async () 
   for (const order of [reports, reports.toReversed()]) {
     const [cluster, ...servers] = await createCluster(3)
     for (const [index, state, time] of order) {
-      for (const device of [lamp, 'Custom:night']) void servers[index]!.node.set('device_state', device, state, { time })
+      for (const device of [lamp, 'Custom:night'])
+        void servers[index]!.node.set('device_state', device, state, { time })
       await cluster.pass(100)
     }
     results.push(servers.map((server) => [stateOf(server), stateOf(server, 'Custom:night')]))
@@ -157,7 +164,11 @@ test('invariant 6: a new server takes no false values from a member that passes 
 test('invariant 7: old values take no memory, and new servers do not get them', async () => {
   const [cluster, a] = await createCluster(1)
   for (let change = 0; change < 20_000; change += 1) {
-    void a!.node.set('device_state', `PJSIP/${change % 100}`, change % 3 === 0 ? 'INUSE' : 'NOT_INUSE')
+    void a!.node.set(
+      'device_state',
+      `PJSIP/${change % 100}`,
+      change % 3 === 0 ? 'INUSE' : 'NOT_INUSE',
+    )
     if (change % 50 === 0) await cluster.pass(5)
   }
   const [b] = await cluster.add(1)
@@ -182,12 +193,18 @@ test('invariant 7: names that come and go take no memory, and new servers do not
 
 test('invariant 8: no lamp of a large server sticks while it goes on and off for long', async () => {
   const [cluster, a, b] = await createCluster(2)
-  for (let device = 0; device < 500; device += 1) void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+  for (let device = 0; device < 500; device += 1)
+    void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
   const record = recordOf(b!)
-  // These are enough changes for several compactions. With one time, each value is equal to an earlier one.
-  const states = Array.from({ length: 3000 }, (_, change) => (change % 2 === 0 ? 'INUSE' : undefined))
+  // These are enough changes for several compactions. With one time, each value is equal to an
+  // earlier one.
+  const states = Array.from({ length: 3000 }, (_, change) =>
+    change % 2 === 0 ? 'INUSE' : undefined,
+  )
   for (const state of states) {
-    void (state === undefined ? a!.node.unset('device_state', lamp) : a!.node.set('device_state', lamp, state, { time: 1 }))
+    void (state === undefined
+      ? a!.node.unset('device_state', lamp)
+      : a!.node.set('device_state', lamp, state, { time: 1 }))
     await cluster.pass(20)
   }
   expect(record.length).toBe(states.length)
@@ -198,11 +215,13 @@ test('invariant 8: slow new servers get all lamps of a large and busy one', asyn
   let change = 0
   const work = async (rounds: number): Promise<void> => {
     for (let round = 0; round < rounds; round += 1) {
-      for (let count = 0; count < 5; count += 1) void a!.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
+      for (let count = 0; count < 5; count += 1)
+        void a!.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
       await cluster.pass(20)
     }
   }
-  for (let device = 0; device < 1000; device += 1) void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+  for (let device = 0; device < 1000; device += 1)
+    void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
   // Some of them join during a compaction.
   for (let start = 0; start < 30; start += 1) {
     const [b] = await cluster.add(1)
@@ -215,11 +234,17 @@ test('invariant 8: slow new servers get all lamps of a large and busy one', asyn
 
 test('invariant 8: a thousand of the largest values arrive, and later changes too', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
-  const notes = defineChannel({ name: 'notes', value: (value): value is string => typeof value === 'string' })
+  const notes = defineChannel({
+    name: 'notes',
+    value: (value): value is string => typeof value === 'string',
+  })
   const [a, b] = await cluster.add(2, { channels: [notes] })
-  for (let number = 0; number < 1000; number += 1) void a!.node.set(notes, `${number}`, '語'.repeat(4094))
+  for (let number = 0; number < 1000; number += 1)
+    void a!.node.set(notes, `${number}`, '語'.repeat(4094))
   void a!.node.set(notes, 'last', 'arrived')
-  expect(await cluster.until(() => b!.node.get(notes, 'last') === 'arrived', 5000, 100)).toBeDefined()
+  expect(
+    await cluster.until(() => b!.node.get(notes, 'last') === 'arrived', 5000, 100),
+  ).toBeDefined()
   // Libp2p accepts parts of up to 4 MiB.
   const { onRequest } = a!.network.handlers!
   const sizes: number[] = []
@@ -263,10 +288,15 @@ test('invariant 9: a server that was suspended or is overloaded accuses no healt
   const [cluster, a, b, c] = await createCluster(3)
   const accused: string[] = []
   for (const { node } of [a!, b!, c!])
-    node.addEventListener('member', ({ detail }) => void (detail.to === 'dead' && accused.push(detail.name)))
+    node.addEventListener(
+      'member',
+      ({ detail }) => void (detail.to === 'dead' && accused.push(detail.name)),
+    )
   // At this moment it waits for a sign of life of another one.
   cluster.hub.pause('server2')
-  expect(await cluster.until(() => a!.node.members().some(({ status }) => status === 'suspect'), 5000)).toBeDefined()
+  expect(
+    await cluster.until(() => a!.node.members().some(({ status }) => status === 'suspect'), 5000),
+  ).toBeDefined()
   cluster.hub.pause('server1')
   cluster.hub.resume('server2')
   await cluster.pass(300_000)
@@ -281,7 +311,8 @@ test('invariant 9: a server that was suspended or is overloaded accuses no healt
 test('invariant 10: a planned restart changes no lamp on other servers', async () => {
   const [cluster, a, b] = await createCluster(2)
   const report = async (): Promise<void> => {
-    for (let device = 0; device < 3000; device += 1) void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
+    for (let device = 0; device < 3000; device += 1)
+      void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
   }
   await report()
   await cluster.pass(1000)

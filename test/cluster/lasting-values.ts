@@ -1,16 +1,24 @@
 /**
- * Random histories of lasting values: deletions, lifetimes and signals, with partitions, absences of days, clocks that jump, and disks that are lost
- * or restored. `npm run simulate -- --lasting` runs them.
+ * Random histories of lasting values: deletions, lifetimes and signals, with partitions, absences
+ * of days, clocks that jump, and disks that are lost or restored. `npm run simulate -- --lasting`
+ * runs them.
  */
 import { AssertionError } from 'node:assert'
 import { defineChannel, type Node } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 
 /** It is not on disk, so a restart loses what a node knows of it. */
-const notes = defineChannel({ name: 'notes', value: (value): value is string => typeof value === 'string', lasting: true })
+const notes = defineChannel({
+  name: 'notes',
+  value: (value): value is string => typeof value === 'string',
+  lasting: true,
+})
 const ids = ['shared_db a/1', 'shared_db a/2', 'shared_db a/3', 'notes n/1', 'notes n/2']
 const dayMs = 86_400_000
-/** Within this time connected servers know the same: a dial, a regular sync, and its way through a relay. */
+/**
+ * Within this time connected servers know the same: a dial, a regular sync, and its way through a
+ * relay.
+ */
 const settleMs = 12_000
 
 interface Write {
@@ -35,7 +43,10 @@ interface Host {
 }
 
 /** Throws if invariant 1, 12 or 13 does not hold. */
-export async function simulateLasting(seed: number, { steps = 40, isVerbose = false } = {}): Promise<void> {
+export async function simulateLasting(
+  seed: number,
+  { steps = 40, isVerbose = false } = {},
+): Promise<void> {
   const cluster = new VirtualCluster({ seed })
   const { clock, hub, random } = cluster
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)]!
@@ -43,7 +54,11 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
     void (isVerbose && process.stdout.write(`${clock.now().toFixed(1)} ${what.join(' ')}\n`))
   const faults: AssertionError[] = []
   const fail = (invariant: number, problem: string): void =>
-    void faults.push(new AssertionError({ message: `invariant ${invariant}: at ${clock.now().toFixed(1)} ms ${problem}` }))
+    void faults.push(
+      new AssertionError({
+        message: `invariant ${invariant}: at ${clock.now().toFixed(1)} ms ${problem}`,
+      }),
+    )
 
   // With a small limit, deletions are forgotten all the time.
   const deletionsMax = pick([0, 2, 10_000])
@@ -56,10 +71,13 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
   log(names.length, 'servers', hasRelay ? 'behind a relay' : '', 'remember', deletionsMax)
 
   const writes: Write[] = []
-  const writeOf = (value: unknown): Write | undefined => (value === undefined ? undefined : writes.find((each) => each.value === value))
-  const get = ({ server }: Host, id: string): unknown => server.node.get(...(id.split(' ') as [string, string]))
+  const writeOf = (value: unknown): Write | undefined =>
+    value === undefined ? undefined : writes.find((each) => each.value === value)
+  const get = ({ server }: Host, id: string): unknown =>
+    server.node.get(...(id.split(' ') as [string, string]))
   const running = (): Host[] => hosts.filter(({ isRunning }) => isRunning)
-  const ends = ({ value, ttlMs, binding }: Write): boolean => value === undefined || ttlMs !== undefined || binding !== undefined
+  const ends = ({ value, ttlMs, binding }: Write): boolean =>
+    value === undefined || ttlMs !== undefined || binding !== undefined
   /** A server that starts has only its wall clock to tell how long it was off. */
   let estimatedAt = -Infinity
   let hasWrongClock = false
@@ -69,13 +87,17 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
     from.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
       log(name, 'shows', channel, key, after)
       const [was, is] = [writeOf(before), writeOf(after)]
-      if (left.has(after) && is?.ttlMs === undefined) fail(12, `${name} shows ${String(after)} again`)
+      if (left.has(after) && is?.ttlMs === undefined)
+        fail(12, `${name} shows ${String(after)} again`)
       if (was === undefined) return
       left.add(before)
       // A write of this very step is not in the list yet.
       queueMicrotask(() => {
-        const isEnded = writes.some((each) => each.id === was.id && each.time >= was.time && ends(each))
-        if (after === undefined && !isEnded) fail(13, `${name} lost ${was.value}, which no server has deleted`)
+        const isEnded = writes.some(
+          (each) => each.id === was.id && each.time >= was.time && ends(each),
+        )
+        if (after === undefined && !isEnded)
+          fail(13, `${name} lost ${was.value}, which no server has deleted`)
       })
     })
   }
@@ -87,14 +109,37 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
     if (isDeletion && victim === undefined) return
     const [ttlMs, binding] = isDeletion
       ? []
-      : [pick([undefined, undefined, 5000, 30_000]), random() < 0.15 ? new AbortController() : undefined]
-    const timeOf = (): number => node.explain(channel, key).entries.find((entry) => entry.name === name && entry.value === value)!.time
-    void (isDeletion ? node.unset(channel, key) : node.set(channel, key, value, { ttlMs, signal: binding?.signal }))
-    // Only the disk tells the time of a deletion. Otherwise it is later than its victim, and may be later than all.
-    const [, deletedAt = Infinity] = isDeletion ? ((host.server.disk.get(`entry/${channel}/${key}`) ?? []) as [null?, number?]) : []
-    writes.push({ id, value, time: isDeletion ? deletedAt : timeOf(), at: clock.now(), node, victim, ttlMs, binding })
-    const later = [...host.knows].find(({ id: other, time }) => other === id && time >= writes.at(-1)!.time && time < Infinity)
-    if (later !== undefined) fail(13, `${name} writes ${id} with an earlier time than a write that it has heard of`)
+      : [
+          pick([undefined, undefined, 5000, 30_000]),
+          random() < 0.15 ? new AbortController() : undefined,
+        ]
+    const timeOf = (): number =>
+      node
+        .explain(channel, key)
+        .entries.find((entry) => entry.name === name && entry.value === value)!.time
+    void (isDeletion
+      ? node.unset(channel, key)
+      : node.set(channel, key, value, { ttlMs, signal: binding?.signal }))
+    // Only the disk tells the time of a deletion. Otherwise it is later than its victim, and may be
+    // later than all.
+    const [, deletedAt = Infinity] = isDeletion
+      ? ((host.server.disk.get(`entry/${channel}/${key}`) ?? []) as [null?, number?])
+      : []
+    writes.push({
+      id,
+      value,
+      time: isDeletion ? deletedAt : timeOf(),
+      at: clock.now(),
+      node,
+      victim,
+      ttlMs,
+      binding,
+    })
+    const later = [...host.knows].find(
+      ({ id: other, time }) => other === id && time >= writes.at(-1)!.time && time < Infinity,
+    )
+    if (later !== undefined)
+      fail(13, `${name} writes ${id} with an earlier time than a write that it has heard of`)
     host.knows.add(writes.at(-1)!)
     log(name, 'writes', id, value, 'at', writes.at(-1)!.time, ttlMs, binding && 'with a signal')
   }
@@ -133,10 +178,18 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
 
   function check(id: string, all: readonly Write[]): void {
     const known = all.filter((each) => each.id === id)
-    const newest = known.filter(({ time }) => time < Infinity).toSorted((a, b) => b.time - a.time)[0]
-    const rivals = writes.filter((each) => each.id === id && each !== newest && each.time >= (newest?.time ?? -Infinity))
-    const isEstimated = ({ id: other, ttlMs = 0 }: Write): boolean => other === id && ttlMs > 0 && clock.now() < estimatedAt + ttlMs
-    if (new Set(running().map((host) => get(host, id))).size > 1 && !writes.some((each) => isEstimated(each) || isEnding(each)))
+    const newest = known
+      .filter(({ time }) => time < Infinity)
+      .toSorted((a, b) => b.time - a.time)[0]
+    const rivals = writes.filter(
+      (each) => each.id === id && each !== newest && each.time >= (newest?.time ?? -Infinity),
+    )
+    const isEstimated = ({ id: other, ttlMs = 0 }: Write): boolean =>
+      other === id && ttlMs > 0 && clock.now() < estimatedAt + ttlMs
+    if (
+      new Set(running().map((host) => get(host, id))).size > 1 &&
+      !writes.some((each) => isEstimated(each) || isEnding(each))
+    )
       fail(
         1,
         `the servers show ${running()
@@ -149,21 +202,29 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
         fail(12, `${name} shows ${shown.value}, which was replaced or deleted`)
       if (newest === undefined || shown === newest || rivals.includes(shown!)) continue
       const isWriterRunning = running().some(({ server }) => server.node === newest.node)
-      const isLive = newest.ttlMs !== undefined && isWriterRunning && clock.now() < newest.at + newest.ttlMs && newest.binding === undefined
-      if (!rivals.some(ends) && (!ends(newest) || isLive)) fail(13, `${name} shows ${shown?.value} in place of ${newest.value}`)
+      const isLive =
+        newest.ttlMs !== undefined &&
+        isWriterRunning &&
+        clock.now() < newest.at + newest.ttlMs &&
+        newest.binding === undefined
+      if (!rivals.some(ends) && (!ends(newest) || isLive))
+        fail(13, `${name} shows ${shown?.value} in place of ${newest.value}`)
       // Only a deletion that is forgotten lets an older write through, which its server never saw.
-      if (shown !== undefined && deletionsMax > 2) fail(12, `${name} shows ${shown.value}, which is older than the end of ${id}`)
+      if (shown !== undefined && deletionsMax > 2)
+        fail(12, `${name} shows ${shown.value}, which is older than the end of ${id}`)
     }
   }
 
   /** Its end reaches the servers at about this moment. */
-  const isEnding = ({ at, ttlMs = Infinity }: Write): boolean => Math.abs(clock.now() - at - ttlMs) < 500
+  const isEnding = ({ at, ttlMs = Infinity }: Write): boolean =>
+    Math.abs(clock.now() - at - ttlMs) < 500
 
   function checkExpiry(): void {
     for (const host of running()) {
       for (const id of ids) {
         const { value, at = 0, ttlMs = Infinity } = writeOf(get(host, id)) ?? {}
-        if (clock.now() > Math.max(at, estimatedAt) + ttlMs + 1000) fail(12, `${host.server.name} shows ${value}, which has expired`)
+        if (clock.now() > Math.max(at, estimatedAt) + ttlMs + 1000)
+          fail(12, `${host.server.name} shows ${value}, which has expired`)
       }
     }
   }
@@ -174,7 +235,12 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
     [5, (host) => (host.isRunning ? end(host) : start(host))],
     [
       1,
-      () => pick(writes.filter(({ binding, node }) => binding && running().some(({ server }) => server.node === node)))?.binding!.abort(),
+      () =>
+        pick(
+          writes.filter(
+            ({ binding, node }) => binding && running().some(({ server }) => server.node === node),
+          ),
+        )?.binding!.abort(),
     ],
     [2, ({ server }) => hub.partition([server.name, pick(names)])],
     [1, () => settle(settleMs)],
@@ -199,7 +265,9 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
       },
     ],
   ]
-  const lots = actions.flatMap(([weight, action]) => Array.from({ length: 2 * weight }, () => action))
+  const lots = actions.flatMap(([weight, action]) =>
+    Array.from({ length: 2 * weight }, () => action),
+  )
 
   for (const host of hosts) watch(host)
   await cluster.pass(1000)
@@ -209,13 +277,15 @@ export async function simulateLasting(seed: number, { steps = 40, isVerbose = fa
     checkExpiry()
   }
   for (const host of hosts) if (!host.isRunning) await start(host)
-  for (const { binding, node } of writes) if (hosts.some(({ server }) => server.node === node)) binding?.abort()
+  for (const { binding, node } of writes)
+    if (hosts.some(({ server }) => server.node === node)) binding?.abort()
   await settle(32_000)
   for (const host of hosts) {
     const shown = ids.flatMap((id) => writeOf(get(host, id)) ?? []).find(ends)
     if (shown !== undefined) fail(12, `${host.server.name} shows ${shown.value}, which has ended`)
   }
   const { members } = await cluster.letRun(hosts[0]!.server.node.check())
-  for (const { name, verdict, findings } of members) if (verdict === 'differs') fail(1, `${name} differs: ${findings.join()}`)
+  for (const { name, verdict, findings } of members)
+    if (verdict === 'differs') fail(1, `${name} differs: ${findings.join()}`)
   if (faults.length > 0) throw faults[0]
 }

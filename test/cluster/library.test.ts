@@ -17,10 +17,20 @@ interface User {
   readonly name: string | null
   readonly seen?: Date
 }
-const users = defineChannel({ name: 'users', value: (value: unknown): value is User => value !== 'nobody', reducer: latestReducer<User>() })
-const numbers = defineChannel({ name: 'numbers', value: isFiniteNumber, reducer: latestReducer<number>() })
+const users = defineChannel({
+  name: 'users',
+  value: (value: unknown): value is User => value !== 'nobody',
+  reducer: latestReducer<User>(),
+})
+const numbers = defineChannel({
+  name: 'numbers',
+  value: isFiniteNumber,
+  reducer: latestReducer<number>(),
+})
 
-async function first(options: NodeOptions = { channels: [users, numbers] }): Promise<{ cluster: VirtualCluster; a: VirtualServer }> {
+async function first(
+  options: NodeOptions = { channels: [users, numbers] },
+): Promise<{ cluster: VirtualCluster; a: VirtualServer }> {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a] = await cluster.add(1, options)
   return { cluster, a: a! }
@@ -33,7 +43,10 @@ test.each(['check', 'reducer'])(
     const strict = defineChannel({
       name: 'users',
       value: (value: unknown): value is User => part === 'reducer' || lengthOf(value) > 0,
-      reducer: { name: 'latest', reduce: (entries) => entries.reduce((sum, { value }) => sum + lengthOf(value), 0) },
+      reducer: {
+        name: 'latest',
+        reduce: (entries) => entries.reduce((sum, { value }) => sum + lengthOf(value), 0),
+      },
     })
     const { cluster, a } = await first()
     const names = Array.from({ length: 100 }, (_, key) => `${key}`)
@@ -41,11 +54,14 @@ test.each(['check', 'reducer'])(
     const [b] = await cluster.add(1, { channels: [strict] })
     const alarms: AlarmEvent[] = []
     b!.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
-    expect(await cluster.until(() => b!.node.list(strict).length === 99 && alarms.length > 0, 10_000)).toBeDefined()
+    expect(
+      await cluster.until(() => b!.node.list(strict).length === 99 && alarms.length > 0, 10_000),
+    ).toBeDefined()
     expect(b!.node.get(strict, '4')).toBeUndefined()
     expect(b!.node.snapshot(strict).has('4')).toBe(false)
     expect(alarms[0]!.entity).toBe(a.node.entity)
-    for (const word of ['users', '"4"', 'server1', 'null']) expect(alarms[0]!.sentence).toContain(word)
+    for (const word of ['users', '"4"', 'server1', 'null'])
+      expect(alarms[0]!.sentence).toContain(word)
     expect((await cluster.letRun(b!.node.check())).agreed).toBe(false)
     expect(b!.node.explain(strict, '4').value).toBeUndefined()
 
@@ -53,7 +69,12 @@ test.each(['check', 'reducer'])(
     await b!.node.set(strict, '4', { name: 'bob' })
     expect(b!.node.get(strict, '4')).toBe(3)
     await a.node.set(users, '4', { name: 'ann' })
-    expect(await cluster.until(() => b!.node.get(strict, '4') === 6 && alarms.at(-1)!.phase === 'over', 5000)).toBeDefined()
+    expect(
+      await cluster.until(
+        () => b!.node.get(strict, '4') === 6 && alarms.at(-1)!.phase === 'over',
+        5000,
+      ),
+    ).toBeDefined()
   },
 )
 
@@ -61,7 +82,11 @@ test('servers without a data directory can restart as often as they like', async
   const { cluster, a } = await first({ channels: [numbers], entriesMax: 100 })
   for (let start = 1; start <= 10; start += 1) {
     // Each start is a new server.
-    const [b] = await cluster.add(1, { channels: [numbers], entityId: undefined, storage: undefined })
+    const [b] = await cluster.add(1, {
+      channels: [numbers],
+      entityId: undefined,
+      storage: undefined,
+    })
     for (let key = 0; key < 30; key += 1) await b!.node.set(numbers, `${key}`, start)
     expect(await cluster.until(() => a.node.get(numbers, '29') === start, 5000)).toBeDefined()
     if (start % 2 === 0) await b!.stop()
@@ -71,7 +96,11 @@ test('servers without a data directory can restart as often as they like', async
 
 test('a server that ended and cannot return leaves no trace after a minute', async () => {
   const { cluster, a } = await first({ channels: [numbers] })
-  const [b, c] = await cluster.add(2, { channels: [numbers], entityId: undefined, storage: undefined })
+  const [b, c] = await cluster.add(2, {
+    channels: [numbers],
+    entityId: undefined,
+    storage: undefined,
+  })
   const [d] = await cluster.add(1, { channels: [numbers] })
   await cluster.settle()
   b!.kill()
@@ -81,14 +110,22 @@ test('a server that ended and cannot return leaves no trace after a minute', asy
   expect(a.node.members()).toHaveLength(4)
   await cluster.pass(70_000)
   // One with an entity ID of its own can return, and is missed.
-  expect(a.node.members().map(({ name, status }) => `${name} ${status}`)).toEqual(['server1 self', 'server4 left'])
+  expect(a.node.members().map(({ name, status }) => `${name} ${status}`)).toEqual([
+    'server1 self',
+    'server4 left',
+  ])
 })
 
 test('a server that is ignored from its start on is named', async () => {
   const { cluster, a } = await first({ channels: [numbers], entriesMax: 10 })
   const [b] = await cluster.add(1, { channels: [numbers] })
   await b!.stop()
-  await cluster.letRun(b!.start({ prepare: async () => void (await Promise.all(names(20).map((key) => b!.node.set(numbers, key, 1)))) }))
+  await cluster.letRun(
+    b!.start({
+      prepare: async () =>
+        void (await Promise.all(names(20).map((key) => b!.node.set(numbers, key, 1)))),
+    }),
+  )
   await cluster.pass(3000)
   expect((await cluster.letRun(a.node.check())).alarms.join()).toContain('20 entries')
 })
@@ -119,8 +156,14 @@ test('everyone sees changes in their order, also those that a listener causes', 
   const { a } = await first()
   const changes = a.node.watch('*', { channel: numbers })
   const shown: unknown[] = []
-  a.node.addEventListener('change', ({ detail }) => void (detail.after === 1 && a.node.set(numbers, 'x', 2)))
-  a.node.addEventListener('entry', ({ detail }) => void (detail.value === 2 && a.node.set(numbers, 'x', 3)))
+  a.node.addEventListener(
+    'change',
+    ({ detail }) => void (detail.after === 1 && a.node.set(numbers, 'x', 2)),
+  )
+  a.node.addEventListener(
+    'entry',
+    ({ detail }) => void (detail.value === 2 && a.node.set(numbers, 'x', 3)),
+  )
   a.node.addEventListener('change', ({ detail }) => void shown.push(detail.after))
   await a.node.set(numbers, 'x', 1)
   expect(shown).toEqual([1, 2, 3])
@@ -133,17 +176,25 @@ test('a value is a copy: the program can change its object and what it reads', a
   await cluster.settle()
   const shown: unknown[] = []
   b!.node.addEventListener('change', ({ detail }) => void shown.push(detail.after))
-  a.node.addEventListener('change', ({ detail }) => Object.assign(detail.after as object, { name: 'changed' }))
+  a.node.addEventListener('change', ({ detail }) =>
+    Object.assign(detail.after as object, { name: 'changed' }),
+  )
   const user = { name: 'ann' }
   await a.node.set(users, 'x', user)
   user.name = 'bob'
-  const reads = (): unknown[] => [a.node.get(users, 'x'), a.node.list(users)[0]!.value, [...a.node.entries(users)][0]!.value]
+  const reads = (): unknown[] => [
+    a.node.get(users, 'x'),
+    a.node.list(users)[0]!.value,
+    [...a.node.entries(users)][0]!.value,
+  ]
   for (const read of [...reads(), ...reads()]) {
     expect(read).toEqual({ name: 'ann' })
     Object.assign(read as object, { name: 'changed' })
   }
   // A snapshot is one map for all its readers.
-  expect(() => Object.assign(a.node.snapshot(users).get('x')!, { name: 'changed' })).toThrow(TypeError)
+  expect(() => Object.assign(a.node.snapshot(users).get('x')!, { name: 'changed' })).toThrow(
+    TypeError,
+  )
   await cluster.pass(100)
   await a.node.set(users, 'x', user)
   await cluster.pass(100)
@@ -165,28 +216,46 @@ test('a value that would arrive as something else is refused, with the path of t
   ]
   for (const [value, message] of refused) {
     const call = a.node.set(users, 'x', value as User)
-    await expect(call).rejects.toMatchObject({ code: 'invalid-argument', message: expect.stringContaining(message) })
+    await expect(call).rejects.toMatchObject({
+      code: 'invalid-argument',
+      message: expect.stringContaining(message),
+    })
   }
   await a.node.set(users, 'x', { name: 'ann', seen: undefined })
   expect(a.node.get(users, 'x')).toStrictEqual({ name: 'ann' })
 })
 
 test('values and events of a channel have the types of its check', async () => {
-  const inferred = defineChannel({ name: 'inferred', value: isFiniteNumber, reducer: latestReducer() })
+  const inferred = defineChannel({
+    name: 'inferred',
+    value: isFiniteNumber,
+    reducer: latestReducer(),
+  })
   const plain = defineChannel({ name: 'plain', value: isFiniteNumber })
   const { a } = await first({ channels: [inferred, plain, 'device_state'] })
   // @ts-expect-error A text is no value of this channel.
-  await expect(a.node.set(inferred, 'x', 'text')).rejects.toMatchObject({ code: 'invalid-argument' })
+  await expect(a.node.set(inferred, 'x', 'text')).rejects.toMatchObject({
+    code: 'invalid-argument',
+  })
   // @ts-expect-error Nor of this one.
   await expect(a.node.set(plain, 'x', 'text')).rejects.toMatchObject({ code: 'invalid-argument' })
-  // @ts-expect-error A sum needs numbers.
-  defineChannel({ name: 'texts', value: (value: unknown): value is string => typeof value === 'string', reducer: sumReducer })
+  defineChannel({
+    name: 'texts',
+    value: (value: unknown): value is string => typeof value === 'string',
+    // @ts-expect-error A sum needs numbers.
+    reducer: sumReducer,
+  })
   const sums: number[] = []
-  const add = ({ detail }: { detail: { before: number | undefined; after: number | undefined } }): void =>
-    void sums.push((detail.before ?? 0) + (detail.after ?? 0))
+  const add = ({
+    detail,
+  }: {
+    detail: { before: number | undefined; after: number | undefined }
+  }): void => void sums.push((detail.before ?? 0) + (detail.after ?? 0))
   a.node.addEventListener('change', add, { channel: inferred })
   a.node.addEventListener('change', add, { channel: plain, once: true })
-  a.node.addEventListener('entry', ({ detail }) => void sums.push(detail.value?.valueOf() ?? 0), { channel: plain })
+  a.node.addEventListener('entry', ({ detail }) => void sums.push(detail.value?.valueOf() ?? 0), {
+    channel: plain,
+  })
   await a.node.set('device_state', 'x', 'INUSE')
   await a.node.set(inferred, 'x', 1)
   await a.node.set(inferred, 'x', 2)
@@ -202,7 +271,8 @@ test('a watch that ends leaves nothing behind at its signal', async () => {
   const { signal } = new AbortController()
   for (let round = 0; round < 3; round += 1) {
     await a.node.set(numbers, 'x', round)
-    for await (const { after } of a.node.watch('*', { channel: numbers, initial: true, signal })) if (after === round) break
+    for await (const { after } of a.node.watch('*', { channel: numbers, initial: true, signal }))
+      if (after === round) break
     const listener = (): void => {}
     a.node.addEventListener('change', listener, { signal })
     a.node.removeEventListener('change', listener)
@@ -224,7 +294,9 @@ test('persistent entries without a data directory are a mistake that the develop
 
 test('a handler that runs after the stop can still withdraw its value', async () => {
   const { a } = await first()
-  await expect(createNode().unset('device_state', 'x')).rejects.toMatchObject({ code: 'not-running' })
+  await expect(createNode().unset('device_state', 'x')).rejects.toMatchObject({
+    code: 'not-running',
+  })
   await a.node.set(numbers, 'x', 1)
   const stopped = a.node.stop()
   expect(await a.node.unset(numbers, 'x')).toBe(true)
@@ -258,11 +330,19 @@ test('one server leads: the one that started first, while it sees a majority', a
   const cluster = new VirtualCluster({ seed: 1 })
   const leaders = (): string[] =>
     cluster.servers.flatMap(({ name, node }) =>
-      name !== 'server1' && node.status === 'running' && node.leader(numbers, { servers: 3 })?.status === 'self' ? name : [],
+      name !== 'server1' &&
+      node.status === 'running' &&
+      node.leader(numbers, { servers: 3 })?.status === 'self'
+        ? name
+        : [],
     )
   const seen = new Set<string>()
   const lead = async (name: string | undefined, ms: number): Promise<void> => {
-    for (const endMs = cluster.clock.now() + ms; cluster.clock.now() < endMs; await cluster.pass(10)) {
+    for (
+      const endMs = cluster.clock.now() + ms;
+      cluster.clock.now() < endMs;
+      await cluster.pass(10)
+    ) {
       seen.add(leaders().join())
       expect(leaders().length).toBeLessThan(2)
     }
@@ -294,7 +374,9 @@ test('a union has what any server lists, and a schema can check the values', asy
       version: 1,
       vendor: 'test',
       validate: (value: unknown) =>
-        Array.isArray(value) && value.every(isText) ? { value } : { issues: [{ path: [0, { key: 'name' }], message: 'no text' }] },
+        Array.isArray(value) && value.every(isText)
+          ? { value }
+          : { issues: [{ path: [0, { key: 'name' }], message: 'no text' }] },
       types: undefined as { readonly input: string[]; readonly output: string[] } | undefined,
     },
   } as const
@@ -307,5 +389,8 @@ test('a union has what any server lists, and a schema can check the values', asy
   expect(await cluster.until(() => people()?.join() === 'ann,bob,eve', 5000)).toBeDefined()
   // @ts-expect-error The schema wants texts.
   const refused = a!.node.set(rooms, 'lobby', [1])
-  await expect(refused).rejects.toMatchObject({ code: 'invalid-argument', message: expect.stringContaining('0: name: no text') })
+  await expect(refused).rejects.toMatchObject({
+    code: 'invalid-argument',
+    message: expect.stringContaining('0: name: no text'),
+  })
 })

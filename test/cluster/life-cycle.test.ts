@@ -19,14 +19,17 @@ async function startPair(): Promise<[VirtualCluster, VirtualServer, VirtualServe
 test.for([
   [0, 'not-running', undefined],
   [1000, 'resolved', 'INUSE'],
-] as const)('a value that is set during a stop with a hand-over of %d ms is rejected, or arrives', async ([handOverMs, outcome, value]) => {
-  const [cluster, { node }, other] = await startPair()
-  const stopped = node.stop({ handOverMs })
-  const set = outcomeOf(node.set('device_state', 'Custom:late', 'INUSE'))
-  await cluster.letRun(stopped)
-  await cluster.pass(1000)
-  expect([await set, other.node.get('device_state', 'Custom:late')]).toEqual([outcome, value])
-})
+] as const)(
+  'a value that is set during a stop with a hand-over of %d ms is rejected, or arrives',
+  async ([handOverMs, outcome, value]) => {
+    const [cluster, { node }, other] = await startPair()
+    const stopped = node.stop({ handOverMs })
+    const set = outcomeOf(node.set('device_state', 'Custom:late', 'INUSE'))
+    await cluster.letRun(stopped)
+    await cluster.pass(1000)
+    expect([await set, other.node.get('device_state', 'Custom:late')]).toEqual([outcome, value])
+  },
+)
 
 test('a node that has left unsets no lasting value, and a watch that begins then ends', async () => {
   const [cluster, { node }] = await startPair()
@@ -46,25 +49,33 @@ test('a measurement ends with its node', async () => {
   expect(await cluster.letRun(outcome)).toBe('not-running')
 })
 
-test.for(['the signal', 'stop'])('%s ends a start whose prepare waits, and the node can start again', async (cause) => {
-  const [cluster, server] = await startPair()
-  await server.stop()
-  const [{ node }, abort, outcomes] = [server, new AbortController(), [] as unknown[]]
-  void outcomeOf(node.start({ signal: abort.signal, prepare: never })).then((outcome) => outcomes.push(outcome))
-  await cluster.pass(100)
-  if (cause === 'the signal') abort.abort()
-  else void node.stop()
-  await cluster.pass(1000)
-  expect([outcomes, node.status]).toEqual([['aborted'], 'stopped'])
-  await cluster.letRun(node.start())
-  expect(node.status).toBe('running')
-})
+test.for(['the signal', 'stop'])(
+  '%s ends a start whose prepare waits, and the node can start again',
+  async (cause) => {
+    const [cluster, server] = await startPair()
+    await server.stop()
+    const [{ node }, abort, outcomes] = [server, new AbortController(), [] as unknown[]]
+    void outcomeOf(node.start({ signal: abort.signal, prepare: never })).then((outcome) =>
+      outcomes.push(outcome),
+    )
+    await cluster.pass(100)
+    if (cause === 'the signal') abort.abort()
+    else void node.stop()
+    await cluster.pass(1000)
+    expect([outcomes, node.status]).toEqual([['aborted'], 'stopped'])
+    await cluster.letRun(node.start())
+    expect(node.status).toBe('running')
+  },
+)
 
 test('a stop lets a short prepare end', async () => {
   const [cluster, server] = await startPair()
   await server.stop()
   const { node } = server
-  const calls = [node.start({ prepare: () => new Promise((resolve) => cluster.clock.after(100, resolve)) }), node.stop()]
+  const calls = [
+    node.start({ prepare: () => new Promise((resolve) => cluster.clock.after(100, resolve)) }),
+    node.stop(),
+  ]
   expect(await cluster.letRun(Promise.all(calls.map(outcomeOf)))).toEqual(['resolved', 'resolved'])
 })
 

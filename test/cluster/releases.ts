@@ -2,10 +2,17 @@
 import type { createNode } from 'lampfield'
 import { bundleRevision } from '../bundle.ts'
 
-export const revisions = { '0.2': '0348c29', '0.3': 'c085828', '0.4': 'a9c76c5', '0.5': '999e915' } as const
+export const revisions = {
+  '0.2': '0348c29',
+  '0.3': 'c085828',
+  '0.4': 'a9c76c5',
+  '0.5': '999e915',
+} as const
 export type Release = keyof typeof revisions
 
 /** Give it to a virtual server as `release`. */
 export async function libraryOf(release: Release): Promise<typeof createNode> {
-  return ((await import(await bundleRevision(revisions[release], 'index'))) as typeof import('lampfield')).createNode
+  return (
+    (await import(await bundleRevision(revisions[release], 'index'))) as typeof import('lampfield')
+  ).createNode
 }

@@ -1,11 +1,18 @@
-/** Servers are replaced one by one with new ones that have an empty disk and another entity ID, as containers are. */
+/**
+ * Servers are replaced one by one with new ones that have an empty disk and another entity ID, as
+ * containers are.
+ */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
 
 const options = { latestDevices: ['Custom:night'] }
-const statuses = ({ node }: VirtualServer): string[] => [...new Set(node.members().map(({ status }) => status))].sort()
+const statuses = ({ node }: VirtualServer): string[] =>
+  [...new Set(node.members().map(({ status }) => status))].sort()
 
-const runs = [[1, 1], ...Array.from({ length: 50 }, (_, index) => [3, index + 1])] as [count: number, seed: number][]
+const runs = [[1, 1], ...Array.from({ length: 50 }, (_, index) => [3, index + 1])] as [
+  count: number,
+  seed: number,
+][]
 
 test.each(runs)(
   '30 rolling updates of %i servers on a lossy network lose nothing, and leave no server dead (seed %i)',
@@ -23,7 +30,8 @@ test.each(runs)(
       await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
       await old.stop({ handOverMs: 5000 })
       cluster.hub.loss = 0
-      for (const { node } of servers) expect(node.get('mwi', '100@default')?.newMessages, `step ${step}`).toBe(step)
+      for (const { node } of servers)
+        expect(node.get('mwi', '100@default')?.newMessages, `step ${step}`).toBe(step)
     }
     await cluster.pass(10_000)
     for (const { node } of servers) expect((await cluster.letRun(node.check())).agreed).toBe(true)
@@ -32,7 +40,11 @@ test.each(runs)(
 
 test('a server that missed the goodbye of another one learns from the rest that it has left', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
-  const [leaving, witness, absent] = (await cluster.add(3)) as [VirtualServer, VirtualServer, VirtualServer]
+  const [leaving, witness, absent] = (await cluster.add(3)) as [
+    VirtualServer,
+    VirtualServer,
+    VirtualServer,
+  ]
   await cluster.settle()
   cluster.hub.partition([leaving.name, witness.name], [absent.name])
   await cluster.until(() => statuses(absent).join() === 'dead,self', 30_000, 100)
@@ -48,5 +60,7 @@ test('a neighbour that does not answer delays the end only for the given time', 
   await cluster.settle()
   silent.kill({ power: true })
   void leaving.node.stop({ handOverMs: 500 })
-  expect(await cluster.until(() => leaving.node.status === 'stopped', 600)).toBeGreaterThanOrEqual(500)
+  expect(await cluster.until(() => leaving.node.status === 'stopped', 600)).toBeGreaterThanOrEqual(
+    500,
+  )
 })

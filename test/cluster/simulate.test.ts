@@ -7,7 +7,8 @@ import { simulateTopology } from './topologies.ts'
 const first = (count: number, size: number): [seed: number, size: number][] =>
   Array.from({ length: count }, (_, index) => [index + 1, size])
 
-// A change of the engine or of a generator gives a seed another history. So a fault needs a test of its own, or a place in `faults.ts`.
+// A change of the engine or of a generator gives a seed another history. So a fault needs a test of
+// its own, or a place in `faults.ts`.
 const further: [seed: number, size: number][] = [
   [968, 8],
   [290, 3],
@@ -19,36 +20,60 @@ test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), ...further])(
   'invariants 1 to 10 hold in the random history %i of %i servers',
   async (seed, size) => {
     await simulate(seed, { size }).catch((cause: Error) => {
-      throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --servers ${size} --verbose`, { cause })
+      throw new Error(
+        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --servers ${size} --verbose`,
+        { cause },
+      )
     })
   },
 )
 
-/** The link of a branch is out, and one of its servers asks the other one for those beyond. `faults.ts` plants the fault. */
+/**
+ * The link of a branch is out, and one of its servers asks the other one for those beyond.
+ * `faults.ts` plants the fault.
+ */
 const beyondRelay = 19
 
-test.each([1, 2, 3, 4, 5, 6, beyondRelay])('invariants 1, 5, 9 and 10 hold in the random history %i of several sites', async (seed) => {
-  await simulateSites(seed).catch((cause: Error) => {
-    throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --sites --verbose`, { cause })
-  })
-})
+test.each([1, 2, 3, 4, 5, 6, beyondRelay])(
+  'invariants 1, 5, 9 and 10 hold in the random history %i of several sites',
+  async (seed) => {
+    await simulateSites(seed).catch((cause: Error) => {
+      throw new Error(
+        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --sites --verbose`,
+        { cause },
+      )
+    })
+  },
+)
 
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
 
-/** A link looks slow, and then its server crashes or it stays closed. `faults.ts` plants both faults, and begins at these seeds. */
+/**
+ * A link looks slow, and then its server crashes or it stays closed. `faults.ts` plants both
+ * faults, and begins at these seeds.
+ */
 const [slowAtCrash, slowAndClosed] = [179, 797]
 
 test.each([...seeds(30), 47, slowAtCrash, slowAndClosed])(
   'invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i',
   async (seed) => {
     await simulateTopology(seed).catch((cause: Error) => {
-      throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`, { cause })
+      throw new Error(
+        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`,
+        { cause },
+      )
     })
   },
 )
 
-test.each([...seeds(40), 119])('invariants 1, 12 and 13 hold in the random history %i of lasting values', async (seed) => {
-  await simulateLasting(seed).catch((cause: Error) => {
-    throw new Error(`${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --lasting --verbose`, { cause })
-  })
-})
+test.each([...seeds(40), 119])(
+  'invariants 1, 12 and 13 hold in the random history %i of lasting values',
+  async (seed) => {
+    await simulateLasting(seed).catch((cause: Error) => {
+      throw new Error(
+        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --lasting --verbose`,
+        { cause },
+      )
+    })
+  },
+)

@@ -13,7 +13,8 @@ async function restingNodes(count: number) {
 /** A node that works so long at a time pauses wherever it can. */
 const stepMs = 8
 
-const phones = (count: number, first = 0): string[] => Array.from({ length: count }, (_, number) => `PJSIP/${first + number}`)
+const phones = (count: number, first = 0): string[] =>
+  Array.from({ length: count }, (_, number) => `PJSIP/${first + number}`)
 
 test('a node that finds many messages at once lets other work run between them', async () => {
   const [cluster, writer, reader] = await restingNodes(2)
@@ -21,7 +22,8 @@ test('a node that finds many messages at once lets other work run between them',
   for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
   await cluster.pass(1)
   // A socket hands over all that it has in one turn.
-  for (const [data] of held.mock.calls) reader!.network.handlers!.onMessage(data, writer!.network.peer)
+  for (const [data] of held.mock.calls)
+    reader!.network.handlers!.onMessage(data, writer!.network.peer)
   expect(reader!.node.list('device_state').length).toBeLessThanOrEqual(2000)
   await cluster.pass(300)
   expect(reader!.node.list('device_state')).toHaveLength(20_000)
@@ -56,7 +58,9 @@ test('a node that is further behind than its inbox holds fetches the rest', asyn
     slow!.workMs = index === 0 ? stepMs : 0
     slow!.network.handlers!.onMessage(data, writer!.network.peer)
   }
-  expect(await cluster.until(() => slow!.node.list('device_state').length === 100, 500)).toBeDefined()
+  expect(
+    await cluster.until(() => slow!.node.list('device_state').length === 100, 500),
+  ).toBeDefined()
   expect(requests).toHaveBeenCalled()
 })
 

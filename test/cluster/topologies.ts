@@ -1,17 +1,23 @@
 /**
- * Random histories that also draw the topology: sites, NAT, firewalls, standby pairs and earlier releases, with faults that overlap. Every tenth
- * one runs without forwarding. `npm run simulate -- --topologies` runs them.
+ * Random histories that also draw the topology: sites, NAT, firewalls, standby pairs and earlier
+ * releases, with faults that overlap. Every tenth one runs without forwarding.
+ * `npm run simulate -- --topologies` runs them.
  */
 import { AssertionError } from 'node:assert'
 import { entityIdOf, VirtualCluster, type VirtualLine } from 'lampfield/testing'
 import { VirtualServer } from '../../src/testing/virtual-cluster.ts'
 import { libraryOf, type Release } from './releases.ts'
 
-/** From the last fault until all is right: the longest timeout, the longest pause between two dials, and a handshake that fails. */
+/**
+ * From the last fault until all is right: the longest timeout, the longest pause between two dials,
+ * and a handshake that fails.
+ */
 const healMs = 150_000
 /** For so long all must then stay right. */
 const calmMs = 12_000
-/** No server is further than this from the first one, so the graph has at most the stated diameter. */
+/**
+ * No server is further than this from the first one, so the graph has at most the stated diameter.
+ */
 const depthMax = 3
 
 interface Host {
@@ -38,16 +44,22 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   const log = (...what: readonly unknown[]): void =>
     void (isVerbose && process.stdout.write(`${clock.now().toFixed(1)} ${what.join(' ')}\n`))
   const fail = (invariant: number, problem: string): never => {
-    throw new AssertionError({ message: `invariant ${invariant}: at ${clock.now().toFixed(1)} ms ${problem}` })
+    throw new AssertionError({
+      message: `invariant ${invariant}: at ${clock.now().toFixed(1)} ms ${problem}`,
+    })
   }
   hub.isForwarding = seed % 10 !== 0
   const hosts = drawHosts(cluster, log)
   const isLeaf = (host: Host): boolean => hosts.every(({ parent }) => parent !== host)
   // Earlier releases do not relay reliably, and need forwarding.
-  for (const host of hub.isForwarding && random() < 0.2 ? hosts.filter((each) => isLeaf(each) && each.partner === undefined) : []) {
+  for (const host of hub.isForwarding && random() < 0.2
+    ? hosts.filter((each) => isLeaf(each) && each.partner === undefined)
+    : []) {
     if (random() > 0.3) continue
     // Releases before 0.4 do not know pairs.
-    host.release = hosts.some(({ partner }) => partner !== undefined) ? '0.4' : pick(['0.2', '0.3', '0.4'] as const)
+    host.release = hosts.some(({ partner }) => partner !== undefined)
+      ? '0.4'
+      : pick(['0.2', '0.3', '0.4'] as const)
     host.server.release = await libraryOf(host.release)
     log(host.name, 'has release', host.release)
   }
@@ -72,7 +84,8 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
     await server.start({ prepare }, (node) => {
       node.addEventListener('member', ({ detail }) => log(name, 'sees', detail.name, detail.to))
       node.addEventListener('change', ({ detail }) => {
-        if (detail.after === undefined && host.release === undefined) lost ??= `${name} lost the lamp of ${detail.key}`
+        if (detail.after === undefined && host.release === undefined)
+          lost ??= `${name} lost the lamp of ${detail.key}`
       })
     })
     host.state = 'running'
@@ -112,10 +125,22 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   type End = () => unknown
   const ofNetwork: Readonly<Record<string, (host: Host, other: Host) => End | undefined>> = {
     outage: ({ line }) => line && ((line.isOut = true), () => (line.isOut = false)),
-    delay: ({ line }) => line && ((line.delayMs = pick([300, 1000, 2000])), () => (line.delayMs = line === slowLine ? line.delayMs : 0)),
-    cut: ({ name, parent }, other) => (hub.cut(name, (random() < 0.5 ? (parent ?? other) : other).name), () => hub.heal()),
-    'one-way cut': ({ name, parent }, other) => (hub.cut(name, (parent ?? other).name, { oneWay: true }), () => hub.heal()),
-    partition: () => (hub.partition(hosts.flatMap(({ name }) => (random() < 0.5 ? name : []))), () => hub.heal()),
+    delay: ({ line }) =>
+      line &&
+      ((line.delayMs = pick([300, 1000, 2000])),
+      () => (line.delayMs = line === slowLine ? line.delayMs : 0)),
+    cut: ({ name, parent }, other) => (
+      hub.cut(name, (random() < 0.5 ? (parent ?? other) : other).name),
+      () => hub.heal()
+    ),
+    'one-way cut': ({ name, parent }, other) => (
+      hub.cut(name, (parent ?? other).name, { oneWay: true }),
+      () => hub.heal()
+    ),
+    partition: () => (
+      hub.partition(hosts.flatMap(({ name }) => (random() < 0.5 ? name : []))),
+      () => hub.heal()
+    ),
   }
   const ofServer: Readonly<Record<string, (host: Host) => Promise<End | undefined>>> = {
     pause: async (host) => pause(host),
@@ -157,7 +182,12 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
     slowLine.isOut = false
   }
 
-  const open: { readonly at: number; readonly name: string; readonly host?: Host; readonly end: End }[] = []
+  const open: {
+    readonly at: number
+    readonly name: string
+    readonly host?: Host
+    readonly end: End
+  }[] = []
   for (let left = pick([1, 3, 6, 10]); left > 0 || open.length > 0;) {
     const endsFirst = open.toSorted((a, b) => a.at - b.at)[0]
     const nextAt = left > 0 ? clock.now() + 6000 * random() ** 2 : Infinity
@@ -168,7 +198,11 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
       await open.splice(open.indexOf(endsFirst), 1)[0]!.end()
       continue
     }
-    const [host, other, kind] = [pick(hosts), pick(hosts), pick([...Object.keys(ofNetwork), ...Object.keys(ofServer)])]
+    const [host, other, kind] = [
+      pick(hosts),
+      pick(hosts),
+      pick([...Object.keys(ofNetwork), ...Object.keys(ofServer)]),
+    ]
     const isOfServer = kind in ofServer
     if (isOfServer && open.some((fault) => fault.host === host)) continue
     const end = isOfServer ? await ofServer[kind]!(host) : ofNetwork[kind]!(host, other)
@@ -180,8 +214,10 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   }
 
   /** A standby counts when its partner is down. */
-  const working = (): Host[] => running().filter(({ isStandby, partner }) => !isStandby || partner!.state === 'down')
-  const shownBy = ({ server }: Host): string => server.node.list('device_state').map(Object.values).join(' ')
+  const working = (): Host[] =>
+    running().filter(({ isStandby, partner }) => !isStandby || partner!.state === 'down')
+  const shownBy = ({ server }: Host): string =>
+    server.node.list('device_state').map(Object.values).join(' ')
   const servers = new Set(hosts.map(keyOf)).size
 
   /** The first invariant that does not hold now, and why. */
@@ -190,29 +226,43 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
       .map((host) => `${keyOf(host)},${host.lamp}`)
       .sort()
       .join(' ')
-    for (const host of running()) if (shownBy(host) !== lamps) return [1, `${host.name} shows ${shownBy(host)} in place of ${lamps}`]
+    for (const host of running())
+      if (shownBy(host) !== lamps)
+        return [1, `${host.name} shows ${shownBy(host)} in place of ${lamps}`]
     const names = running()
       .map(({ name }) => name)
       .sort()
       .join()
     const leaders = new Set<string | undefined>()
     for (const { name, server } of today()) {
-      const live = server.node.members().filter(({ status }) => status !== 'dead' && status !== 'left')
+      const live = server.node
+        .members()
+        .filter(({ status }) => status !== 'dead' && status !== 'left')
       const listed = live
         .map((member) => member.name)
         .sort()
         .join()
       if (listed !== names) return [14, `${name} lists ${listed} in place of ${names}`]
       if (!server.node.hasJoined()) return [14, `${name} has not joined`]
-      leaders.add(server.node.leader('device_state', { servers: running().length === hosts.length ? servers : 1 })?.name)
+      leaders.add(
+        server.node.leader('device_state', {
+          servers: running().length === hosts.length ? servers : 1,
+        })?.name,
+      )
     }
-    return leaders.size > 1 || leaders.has(undefined) ? [14, `the leaders are ${[...leaders].map(String).join()}`] : undefined
+    return leaders.size > 1 || leaders.has(undefined)
+      ? [14, `the leaders are ${[...leaders].map(String).join()}`]
+      : undefined
   }
 
   /** Waits until all has been right for some time, in which no lamp has gone out. */
   async function converge(limitMs: number): Promise<void> {
     const [endMs, stepMs] = [clock.now() + limitMs, 1000]
-    for (let rightSince = clock.now(); clock.now() < rightSince + calmMs; await cluster.pass(stepMs)) {
+    for (
+      let rightSince = clock.now();
+      clock.now() < rightSince + calmMs;
+      await cluster.pass(stepMs)
+    ) {
       const found = fault() ?? (lost === undefined ? undefined : ([10, lost] as const))
       lost = undefined
       if (found === undefined) continue
@@ -224,7 +274,8 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   /** Whether the check agrees on all nodes. */
   async function isAgreed(): Promise<boolean> {
     const reports: boolean[] = []
-    for (const { server } of today()) void server.node.check().then(({ agreed }) => reports.push(agreed))
+    for (const { server } of today())
+      void server.node.check().then(({ agreed }) => reports.push(agreed))
     await cluster.until(() => reports.length === today().length, 60_000, 50)
     return reports.length === today().length && reports.every(Boolean)
   }
@@ -233,26 +284,45 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   await cluster.pass(3000 * random())
   // Servers that have never met cannot miss each other.
   const hasMet = ({ server, parent }: Host): boolean =>
-    parent === undefined || JSON.stringify(server.disk.get('servers') ?? []).includes(`"${parent.name}"`)
-  const states = (): string[] => today().map((host) => (host.server.node.hasJoined() ? shownBy(host) : `${host.name} has not joined`))
+    parent === undefined ||
+    JSON.stringify(server.disk.get('servers') ?? []).includes(`"${parent.name}"`)
+  const states = (): string[] =>
+    today().map((host) =>
+      host.server.node.hasJoined() ? shownBy(host) : `${host.name} has not joined`,
+    )
   const before = states()
   // The checks take their time, and say nothing of a change that arrives meanwhile.
-  if (hosts.every(hasMet) && new Set(before).size > 1 && (await isAgreed()) && states().join() === before.join())
+  if (
+    hosts.every(hasMet) &&
+    new Set(before).size > 1 &&
+    (await isAgreed()) &&
+    states().join() === before.join()
+  )
     fail(15, 'all checks agree, and the servers differ')
   await converge(healMs)
-  if (hosts.length <= 12 && !(await isAgreed())) fail(15, 'all servers show the same, and a check does not agree')
+  if (hosts.length <= 12 && !(await isAgreed()))
+    fail(15, 'all servers show the same, and a check does not agree')
 
   // Gossip carries a change to all at once.
   const writer = pick(working())
   change(writer)
-  const hasArrived = (): boolean => today().every(({ server }) => server.node.get('device_state', keyOf(writer)) === writer.lamp)
-  if ((await cluster.until(hasArrived, hub.isForwarding ? 800 + 2 * (slowLine?.delayMs ?? 0) : 60_000, 50)) === undefined)
+  const hasArrived = (): boolean =>
+    today().every(({ server }) => server.node.get('device_state', keyOf(writer)) === writer.lamp)
+  if (
+    (await cluster.until(
+      hasArrived,
+      hub.isForwarding ? 800 + 2 * (slowLine?.delayMs ?? 0) : 60_000,
+      50,
+    )) === undefined
+  )
     fail(8, `a change of ${writer.name} is late`)
 
   // A pair gives no two sides of a partition a majority, also when its standby takes over.
   const standby = today().find(({ isStandby }) => isStandby)
   if (standby !== undefined && today().length === hosts.length && hosts.length <= 8) {
-    const side = hosts.filter((host) => host === standby || (host !== standby.partner && random() < 0.5))
+    const side = hosts.filter(
+      (host) => host === standby || (host !== standby.partner && random() < 0.5),
+    )
     log(
       '== partition',
       side.map(({ name }) => name),
@@ -260,17 +330,31 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
     hub.partition(side.map(({ name }) => name))
     standby.server.node.standBy(false)
     await cluster.pass(45_000)
-    const leaders = hosts.filter(({ server }) => server.node.leader('device_state', { servers })?.status === 'self')
-    if (servers > 1 && leaders.length > 1) fail(14, `${leaders.map(({ name }) => name).join(' and ')} lead`)
+    const leaders = hosts.filter(
+      ({ server }) => server.node.leader('device_state', { servers })?.status === 'self',
+    )
+    if (servers > 1 && leaders.length > 1)
+      fail(14, `${leaders.map(({ name }) => name).join(' and ')} lead`)
     standby.server.node.standBy(true)
     hub.heal()
     await converge(healMs)
   }
 
-  // All drop a server that loses power, although one of them stalls again and again, and another one restarts.
+  // All drop a server that loses power, although one of them stalls again and again, and another
+  // one restarts.
   const [victim, observer] = [pick(hosts.filter(isLeaf)), pick(hosts)]
-  const bystander = today().find((host) => isLeaf(host) && ![victim, observer].includes(host) && host.partner === undefined)
-  log('== power failure', victim.name, 'while', observer.name, 'stalls, and', bystander?.name, 'restarts')
+  const bystander = today().find(
+    (host) => isLeaf(host) && ![victim, observer].includes(host) && host.partner === undefined,
+  )
+  log(
+    '== power failure',
+    victim.name,
+    'while',
+    observer.name,
+    'stalls, and',
+    bystander?.name,
+    'restarts',
+  )
   if (bystander !== undefined) {
     bystander.state = 'down'
     await bystander.server.stop({ returnMs: 60_000 })
@@ -280,14 +364,23 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   victim.state = 'down'
   victim.server.kill({ power: true })
   const counts = ({ server }: Host): boolean =>
-    server.node.members().some(({ name, status }) => name === victim.name && status !== 'dead' && status !== 'left')
-  if ((await cluster.until(() => !today().some(counts), slowLine?.delayMs ? 120_000 : 45_000, 1000)) === undefined)
+    server.node
+      .members()
+      .some(({ name, status }) => name === victim.name && status !== 'dead' && status !== 'left')
+  if (
+    (await cluster.until(
+      () => !today().some(counts),
+      slowLine?.delayMs ? 120_000 : 45_000,
+      1000,
+    )) === undefined
+  )
     fail(5, `${today().find(counts)!.name} has not dropped ${victim.name}`)
   endStalls?.()
   if (bystander !== undefined) await start(bystander)
   await converge(healMs)
 
-  // A server that has joined has all lamps, also those of servers that it cannot reach and that have just been busy.
+  // A server that has joined has all lamps, also those of servers that it cannot reach and that
+  // have just been busy.
   if (bystander === undefined || today().length < running().length) return
   bystander.state = 'down'
   await bystander.server.stop({ returnMs: 0 })
@@ -297,7 +390,8 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
   const { node } = bystander.server
   await cluster.until(() => node.hasJoined(), healMs, 10)
   const lacking = working().find((host) => node.get('device_state', keyOf(host)) === undefined)
-  if (lacking !== undefined && node.members().length > 1) fail(14, `${bystander.name} has joined without the lamp of ${lacking.name}`)
+  if (lacking !== undefined && node.members().length > 1)
+    fail(14, `${bystander.name} has joined without the lamp of ${lacking.name}`)
 }
 
 /** A connected graph of 2 to 40 servers, which have not started. */
@@ -305,25 +399,64 @@ function drawHosts(cluster: VirtualCluster, log: (...what: readonly unknown[]) =
   const { hub, random } = cluster
   const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)]!
   const count = 2 + Math.floor(39 * random() ** 4)
-  const starts = [0, ...new Set(Array.from({ length: pick([0, 1, 1, 2, 3]) }, () => 1 + Math.floor(random() * (count - 1))))].sort(
-    (a, b) => a - b,
-  )
+  const starts = [
+    0,
+    ...new Set(
+      Array.from({ length: pick([0, 1, 1, 2, 3]) }, () => 1 + Math.floor(random() * (count - 1))),
+    ),
+  ].sort((a, b) => a - b)
   const hosts: Host[] = []
   for (const [site, first] of starts.entries()) {
-    const names = Array.from({ length: (starts[site + 1] ?? count) - first }, (_, index) => `server${first + index + 1}`)
-    const line = site === 0 ? undefined : hub.line(names, { roundTripMs: pick([3, 20, 40, 100]), nat: random() < 0.5 })
-    const uplink = site === 0 ? undefined : pick(hosts.filter((host) => host.line?.nat !== true && host.depth < depthMax - 1))
+    const names = Array.from(
+      { length: (starts[site + 1] ?? count) - first },
+      (_, index) => `server${first + index + 1}`,
+    )
+    const line =
+      site === 0
+        ? undefined
+        : hub.line(names, { roundTripMs: pick([3, 20, 40, 100]), nat: random() < 0.5 })
+    const uplink =
+      site === 0
+        ? undefined
+        : pick(hosts.filter((host) => host.line?.nat !== true && host.depth < depthMax - 1))
     const hasManyPeers = random() < 0.5
     for (const name of names) {
       const local = hosts.filter((host) => host.site === site)
-      const parent = local.length === 0 ? uplink : pick(local.filter(({ depth }) => depth < depthMax))
+      const parent =
+        local.length === 0 ? uplink : pick(local.filter(({ depth }) => depth < depthMax))
       const partner = random() < 0.1 ? local.find((host) => host.partner === undefined) : undefined
-      const peers = uplink !== undefined && (local.length === 0 || hasManyPeers) ? [`${uplink.name}:4001`] : []
-      const server = new VirtualServer(cluster, name, { entityId: partner?.server.options.entityId ?? entityIdOf(hosts.length + 1), peers })
+      const peers =
+        uplink !== undefined && (local.length === 0 || hasManyPeers) ? [`${uplink.name}:4001`] : []
+      const server = new VirtualServer(cluster, name, {
+        entityId: partner?.server.options.entityId ?? entityIdOf(hosts.length + 1),
+        peers,
+      })
       const depth = (parent?.depth ?? -1) + 1
-      const host: Host = { server, name, site, line, parent, depth, isStandby: partner !== undefined, lamp: 'INUSE', state: 'down' }
+      const host: Host = {
+        server,
+        name,
+        site,
+        line,
+        parent,
+        depth,
+        isStandby: partner !== undefined,
+        lamp: 'INUSE',
+        state: 'down',
+      }
       if (partner !== undefined) [host.partner, partner.partner] = [partner, host]
-      log(name, 'site', site, line?.roundTripMs, line?.nat ? 'NAT' : '', 'parent', parent?.name, 'peers', peers, 'partner', partner?.name)
+      log(
+        name,
+        'site',
+        site,
+        line?.roundTripMs,
+        line?.nat ? 'NAT' : '',
+        'parent',
+        parent?.name,
+        'peers',
+        peers,
+        'partner',
+        partner?.name,
+      )
       hosts.push(host)
       cluster.servers.push(server)
     }

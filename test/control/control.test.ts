@@ -20,10 +20,15 @@ afterAll(async () => {
   await alpha[Symbol.asyncDispose]()
 })
 
-const api = (path: string, init?: RequestInit): Promise<Response> => fetch(`${alpha.url}/api/v1${path}`, init)
+const api = (path: string, init?: RequestInit): Promise<Response> =>
+  fetch(`${alpha.url}/api/v1${path}`, init)
 
 /** Reads server-sent events until one contains the text. */
-async function eventsUntil(text: string, path: string, headers: Record<string, string> = {}): Promise<string> {
+async function eventsUntil(
+  text: string,
+  path: string,
+  headers: Record<string, string> = {},
+): Promise<string> {
   const end = new AbortController()
   const { body } = await api(path, { headers, signal: end.signal })
   let read = ''
@@ -36,12 +41,19 @@ async function eventsUntil(text: string, path: string, headers: Record<string, s
 }
 
 test('a state that is set on one server is read on the other, in the shapes of the REST interface of Asterisk', async () => {
-  expect((await api('/deviceStates/PJSIP%2Falice?deviceState=inuse', { method: 'PUT' })).status).toBe(204)
+  expect(
+    (await api('/deviceStates/PJSIP%2Falice?deviceState=inuse', { method: 'PUT' })).status,
+  ).toBe(204)
   const body = new URLSearchParams({ oldMessages: '1', newMessages: '2' })
   expect((await api('/mailboxes/100@default', { method: 'PUT', body })).status).toBe(204)
   await beta.node.until((node) => node.get('mwi', '100@default'))
-  expect(await beta.client.deviceState('PJSIP/alice')).toEqual({ name: 'PJSIP/alice', state: 'INUSE' })
-  expect(await beta.client.mailboxes()).toEqual([{ name: '100@default', old_messages: 1, new_messages: 2 }])
+  expect(await beta.client.deviceState('PJSIP/alice')).toEqual({
+    name: 'PJSIP/alice',
+    state: 'INUSE',
+  })
+  expect(await beta.client.mailboxes()).toEqual([
+    { name: '100@default', old_messages: 1, new_messages: 2 },
+  ])
   const [hint] = await beta.client.hints()
   expect(hint).toMatchObject({ extension: '1234@default', state: 'InUse', code: 1 })
   expect(await beta.client.unsetDeviceState('PJSIP/alice')).toBe(false)
@@ -49,7 +61,8 @@ test('a state that is set on one server is read on the other, in the shapes of t
 })
 
 test('a dialplan learns which server has a phone', async () => {
-  const where = async (device: string): Promise<string> => (await fetch(`${alpha.url}/where/${device}`)).text()
+  const where = async (device: string): Promise<string> =>
+    (await fetch(`${alpha.url}/where/${device}`)).text()
   expect(await where('PJSIP/300')).toBe('none')
   await beta.node.set('device_state', 'PJSIP/300', 'INUSE')
   await alpha.node.set('device_state', 'PJSIP/300', 'UNAVAILABLE')
@@ -60,7 +73,12 @@ test('a dialplan learns which server has a phone', async () => {
   await alpha.node.set('device_state', 'PJSIP/300', 'NOT_INUSE')
   expect(await where('PJSIP/300')).toBe('alpha,Site_3___new_,beta')
   const places = (await (await api('/where/PJSIP%2F300')).json()) as unknown[]
-  expect(places[1]).toEqual({ entity: site.node.entity, name: 'Site 3, "new"', state: 'NOT_INUSE', since: expect.any(Number) })
+  expect(places[1]).toEqual({
+    entity: site.node.entity,
+    name: 'Site 3, "new"',
+    state: 'NOT_INUSE',
+    since: expect.any(Number),
+  })
   await Promise.all([alpha, beta].map(({ node }) => node.unset('device_state', 'PJSIP/300')))
 })
 
@@ -77,15 +95,24 @@ test('every answer has the shape that the OpenAPI description promises', async (
   await alpha.node.set('device_state', 'Custom:door', 'RINGING')
   await alpha.node.set('mwi', '7@default', { newMessages: 0, oldMessages: 0 })
   await alpha.node.set('shared_db', 'desk/7', '5001')
-  const { paths } = (await (await api('/openapi.json')).json()) as { paths: Record<string, Record<string, any>> }
+  const { paths } = (await (await api('/openapi.json')).json()) as {
+    paths: Record<string, Record<string, any>>
+  }
   expect(Object.keys(paths)).toContain('/api/v1/deviceStates/{name}')
   for (const [path, { get }] of Object.entries(paths)) {
     if (get === undefined) continue
-    // Programs that are generated from the description refuse other paths, and ask for all parameters that are required.
-    const required = (get.parameters ?? []).filter((parameter: any) => parameter.required).map(({ name }: any) => name)
+    // Programs that are generated from the description refuse other paths, and ask for all
+    // parameters that are required.
+    const required = (get.parameters ?? [])
+      .filter((parameter: any) => parameter.required)
+      .map(({ name }: any) => name)
     expect(required, path).toEqual(path.includes('{name}') ? ['name'] : [])
     if (path.endsWith('/events') || path === '/metrics') continue
-    const name = path.includes('mailboxes') ? '7@default' : path.includes('/db/') ? 'desk/7' : 'Custom:door'
+    const name = path.includes('mailboxes')
+      ? '7@default'
+      : path.includes('/db/')
+        ? 'desk/7'
+        : 'Custom:door'
     const response = await fetch(alpha.url + path.replace('{name}', name))
     expect(response.status, path).toBe(200)
     const [type = ''] = response.headers.get('content-type')!.split(';')
@@ -95,17 +122,34 @@ test('every answer has the shape that the OpenAPI description promises', async (
 })
 
 test('a program that follows the OpenAPI description can send a body, and a mailbox needs no context', async () => {
-  const { paths } = (await (await api('/openapi.json')).json()) as { paths: Record<string, Record<string, any>> }
+  const { paths } = (await (await api('/openapi.json')).json()) as {
+    paths: Record<string, Record<string, any>>
+  }
   const { requestBody } = paths['/api/v1/mailboxes/{name}']!['put']!
   const value = { oldMessages: 1, newMessages: 4 }
   expect(Check(requestBody.content['application/json'].schema, value)).toBe(true)
   expect(requestBody.required).toBe(false)
   const body = JSON.stringify(value)
-  expect((await api('/mailboxes/777', { method: 'PUT', body, headers: { 'content-type': 'application/json' } })).status).toBe(204)
+  expect(
+    (
+      await api('/mailboxes/777', {
+        method: 'PUT',
+        body,
+        headers: { 'content-type': 'application/json' },
+      })
+    ).status,
+  ).toBe(204)
   expect(alpha.node.get('mwi', '777@default')).toEqual(value)
   expect(alpha.node.get('mwi', '777')).toBe(undefined)
-  expect(await (await api('/mailboxes/777')).json()).toEqual({ name: '777@default', old_messages: 1, new_messages: 4 })
-  expect(await (await api('/explain/777?channel=mwi')).json()).toMatchObject({ key: '777@default', value })
+  expect(await (await api('/mailboxes/777')).json()).toEqual({
+    name: '777@default',
+    old_messages: 1,
+    new_messages: 4,
+  })
+  expect(await (await api('/explain/777?channel=mwi')).json()).toMatchObject({
+    key: '777@default',
+    value,
+  })
   expect((await api('/mailboxes/777', { method: 'DELETE' })).status).toBe(204)
 })
 
@@ -117,7 +161,9 @@ test('the history of a lamp tells which server reported what, also after that se
   await gamma[Symbol.asyncDispose]()
   await alpha.node.until((node) => node.get('device_state', 'PJSIP/bob') === undefined)
   const { events } = await alpha.client.history('device_state', 'PJSIP/bob', before)
-  const lines = events.map((event) => (event.type === 'entry' ? [event.entityName, event.value] : [event.before, event.after]))
+  const lines = events.map((event) =>
+    event.type === 'entry' ? [event.entityName, event.value] : [event.before, event.after],
+  )
   expect(lines).toEqual([
     ['gamma', 'INUSE'],
     [null, 'INUSE'],
@@ -134,19 +180,29 @@ test('a reader that returns gets the events that it missed, or all states if the
   const lastEventId = /id: (\S+)\nevent: change/.exec(await reading)![1]!
   await alpha.node.set('device_state', 'Custom:one', 'ONHOLD')
   await alpha.node.set('device_state', 'Custom:one', 'INUSE')
-  const missed = await eventsUntil('"after":"INUSE"', '/events?pattern=Custom:*', { 'last-event-id': lastEventId })
+  const missed = await eventsUntil('"after":"INUSE"', '/events?pattern=Custom:*', {
+    'last-event-id': lastEventId,
+  })
   expect(missed.match(/"after":"\w+"/g)).toEqual(['"after":"ONHOLD"', '"after":"INUSE"'])
 
-  const reset = await eventsUntil('"key":"Custom:one","value":"INUSE"', '/events', { 'last-event-id': 'another-run-7' })
+  const reset = await eventsUntil('"key":"Custom:one","value":"INUSE"', '/events', {
+    'last-event-id': 'another-run-7',
+  })
   expect(reset).toContain('event: reset')
 
   // A reader that breaks off before it has all states has no ID, so it gets them when it returns.
-  const [beginning] = (await eventsUntil('event: snapshot', '/events?snapshot=true')).split('event: snapshot')
+  const [beginning] = (await eventsUntil('event: snapshot', '/events?snapshot=true')).split(
+    'event: snapshot',
+  )
   expect(beginning).not.toContain('id: ')
 })
 
 test('a stream that waits for one device is kept open while others change', async () => {
-  const clock: Clock = { ...systemClock, now: () => 50 * performance.now(), after: (ms, task) => systemClock.after(ms / 50, task) }
+  const clock: Clock = {
+    ...systemClock,
+    now: () => 50 * performance.now(),
+    after: (ms, task) => systemClock.after(ms / 50, task),
+  }
   await using busy = await ServedNode.start('busy', [alpha, beta], { clock })
   const changes = setInterval(() => void busy.node.set('device_state', 'Custom:busy', 'INUSE'), 50)
   const { body } = await fetch(`${busy.url}/api/v1/events?pattern=Custom:quiet`)
@@ -189,11 +245,19 @@ test('a wrong request is answered with a sentence that says what is right', asyn
     status: 400,
     detail: expect.stringContaining('error, warn, info, debug'),
   })
-  expect(await wrong('/events?channel=presence')).toMatchObject({ status: 409, code: 'channel-closed' })
-  expect(await wrong('/history/PJSIP/a?channel=presence')).toMatchObject({ status: 409, code: 'channel-closed' })
+  expect(await wrong('/events?channel=presence')).toMatchObject({
+    status: 409,
+    code: 'channel-closed',
+  })
+  expect(await wrong('/history/PJSIP/a?channel=presence')).toMatchObject({
+    status: 409,
+    code: 'channel-closed',
+  })
   expect(await wrong('/nothing')).toMatchObject({ status: 404, code: 'not-found' })
   expect(await wrong('/deviceStates/100%')).toMatchObject({ status: 400, code: 'invalid-argument' })
-  expect(await wrong(`/deviceStates/${'x'.repeat(600)}?deviceState=INUSE`, 'PUT')).toMatchObject({ status: 400 })
+  expect(await wrong(`/deviceStates/${'x'.repeat(600)}?deviceState=INUSE`, 'PUT')).toMatchObject({
+    status: 400,
+  })
   expect(await wrong('/deviceStates/a', 'PUT', 'x'.repeat(20_000))).toMatchObject({ status: 413 })
   await expect(new ControlClient('/nowhere').node()).rejects.toMatchObject({ code: 'not-running' })
 })
@@ -202,23 +266,39 @@ test('pages of other origins are refused, and addresses that others can reach ne
   // `fetch` does not send these headers.
   const { request } = await import('node:http')
   const statusWith = (headers: Record<string, string>, path = '/api/v1/node'): Promise<number> =>
-    new Promise((resolve) => request(alpha.url + path, { headers }, (response) => resolve(response.resume().statusCode!)).end())
+    new Promise((resolve) =>
+      request(alpha.url + path, { headers }, (response) =>
+        resolve(response.resume().statusCode!),
+      ).end(),
+    )
   expect(await statusWith({ host: 'evil.example' })).toBe(403)
   expect(await statusWith({ origin: 'http://evil.example' })).toBe(403)
   expect(await statusWith({ origin: alpha.url })).toBe(200)
 
-  await expect(alpha.server.useHttp({ host: '0.0.0.0', port: 0 })).rejects.toMatchObject({ code: 'invalid-argument' })
+  await expect(alpha.server.useHttp({ host: '0.0.0.0', port: 0 })).rejects.toMatchObject({
+    code: 'invalid-argument',
+  })
   const tokenFile = join(alpha.directory, 'token')
   writeFileSync(tokenFile, 'a-secret-of-enough-characters\n', { mode: 0o644 })
-  await expect(alpha.server.useHttp({ host: '0.0.0.0', port: 0, tokenFile })).rejects.toMatchObject({ code: 'file-invalid' })
+  await expect(alpha.server.useHttp({ host: '0.0.0.0', port: 0, tokenFile })).rejects.toMatchObject(
+    { code: 'file-invalid' },
+  )
   expect(await statusWith({})).toBe(200)
-  writeFileSync(join(alpha.directory, 'private'), 'a-secret-of-enough-characters\n', { mode: 0o600 })
-  await alpha.server.useHttp({ host: '127.0.0.1', port: 0, tokenFile: join(alpha.directory, 'private') })
+  writeFileSync(join(alpha.directory, 'private'), 'a-secret-of-enough-characters\n', {
+    mode: 0o600,
+  })
+  await alpha.server.useHttp({
+    host: '127.0.0.1',
+    port: 0,
+    tokenFile: join(alpha.directory, 'private'),
+  })
   expect(await statusWith({})).toBe(401)
   expect(await statusWith({ authorization: 'Bearer wrong' })).toBe(401)
   expect(await statusWith({}, '/healthz')).toBe(200)
   expect(await statusWith({ authorization: 'Bearer a-secret-of-enough-characters' })).toBe(200)
-  expect(await statusWith({ authorization: `Basic ${btoa('anyone:a-secret-of-enough-characters')}` })).toBe(200)
+  expect(
+    await statusWith({ authorization: `Basic ${btoa('anyone:a-secret-of-enough-characters')}` }),
+  ).toBe(200)
   await alpha.server.useHttp({ host: '127.0.0.1', port: 0 })
 })
 
@@ -226,7 +306,10 @@ test('the Grafana dashboard shows only metrics that exist', async () => {
   await beta.node.set('device_state', 'Custom:metrics', 'INUSE')
   await alpha.node.until((node) => node.get('device_state', 'Custom:metrics'))
   const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
-  const dashboard = readFileSync(join(import.meta.dirname, '../../src/control/grafana-dashboard.json'), 'utf8')
+  const dashboard = readFileSync(
+    join(import.meta.dirname, '../../src/control/grafana-dashboard.json'),
+    'utf8',
+  )
   const names = new Set(dashboard.match(/\b(lampfield|process)_\w+/g))
   expect(names.size).toBeGreaterThan(5)
   for (const name of names) expect(metrics).toMatch(new RegExp(`^${name}[ {]`, 'm'))
@@ -247,22 +330,34 @@ test('the delays of the changes of another server are counted in buckets, under 
   }
   const metrics = await (await fetch(`${here.url}/metrics`)).text()
   const labels = `member="the \\"other\\" \\\\",entity="${there.node.entity}"`
-  const valueOf = (series: string): number => Number(metrics.split(`\nlampfield_change_seconds_${series}${labels}} `)[1]?.split('\n')[0])
-  expect(['bucket{le="0.005",', 'bucket{le="10",', 'bucket{le="+Inf",', 'count{'].map(valueOf)).toEqual([1, 1, 3, 3])
+  const valueOf = (series: string): number =>
+    Number(metrics.split(`\nlampfield_change_seconds_${series}${labels}} `)[1]?.split('\n')[0])
+  expect(
+    ['bucket{le="0.005",', 'bucket{le="10",', 'bucket{le="+Inf",', 'count{'].map(valueOf),
+  ).toEqual([1, 1, 3, 3])
   expect(valueOf('sum{')).toBeGreaterThanOrEqual(50)
   expect(valueOf('sum{')).toBeLessThan(70)
 })
 
 test('the history drops its oldest events when it is full, and says since when it is complete', async () => {
   let wallMs = Date.UTC(2030, 0, 1)
-  await using busy = await ServedNode.start('busy', [], { clock: { ...systemClock, wallMs: () => wallMs } })
+  await using busy = await ServedNode.start('busy', [], {
+    clock: { ...systemClock, wallMs: () => wallMs },
+  })
   await busy.node.set('device_state', 'PJSIP/old', 'INUSE')
   wallMs += 1000
   await busy.node.set('device_state', 'PJSIP/kept', 'INUSE')
   // Each change makes two events, of 200,000.
-  for (let change = 0; change < 99_999; change += 1) void busy.node.set('device_state', 'PJSIP/busy', change % 2 ? 'INUSE' : 'BUSY')
-  expect(await busy.client.history('device_state', 'PJSIP/old')).toMatchObject({ events: [], since: '2030-01-01T00:00:00.000Z' })
-  expect((await busy.client.history('device_state', 'PJSIP/kept')).events).toMatchObject([{ value: 'INUSE' }, { after: 'INUSE' }])
+  for (let change = 0; change < 99_999; change += 1)
+    void busy.node.set('device_state', 'PJSIP/busy', change % 2 ? 'INUSE' : 'BUSY')
+  expect(await busy.client.history('device_state', 'PJSIP/old')).toMatchObject({
+    events: [],
+    since: '2030-01-01T00:00:00.000Z',
+  })
+  expect((await busy.client.history('device_state', 'PJSIP/kept')).events).toMatchObject([
+    { value: 'INUSE' },
+    { after: 'INUSE' },
+  ])
   await busy.node.unset('device_state', 'PJSIP/kept')
   expect(await busy.client.history('device_state', 'PJSIP/kept')).toMatchObject({
     events: [{ value: null }, { before: 'INUSE', after: null }],
@@ -275,5 +370,8 @@ test('Prometheus finds nothing to correct in the metrics', async (t) => {
   const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
   expect(metrics).toMatch(/^lampfield_messages_in_total [1-9]/m)
   // It fails with its complaints as the message.
-  execFileSync('promtool', ['check', 'metrics'], { input: metrics, stdio: ['pipe', 'ignore', 'pipe'] })
+  execFileSync('promtool', ['check', 'metrics'], {
+    input: metrics,
+    stdio: ['pipe', 'ignore', 'pipe'],
+  })
 })

@@ -19,7 +19,9 @@ test('a dialplan writes, reads and deletes a text, whatever signs it has', async
     expect(await text('AMPUSER/104/name')).toBe(value)
   }
   await served.client.putValue('AMPUSERS/1', '')
-  expect((await served.client.values('AMPUSER')).map(({ key }) => key)).toEqual(['AMPUSER/104/name'])
+  expect((await served.client.values('AMPUSER')).map(({ key }) => key)).toEqual([
+    'AMPUSER/104/name',
+  ])
   expect(await served.client.value('AMPUSERS/1')).toEqual({ key: 'AMPUSERS/1', value: '' })
   await post('AMPUSER/104/name', '')
   expect(await text('AMPUSER/104/name')).toBe('')
@@ -52,7 +54,17 @@ test('a lamp and a text end after ttlMs', async () => {
 test('the example of the manual withdraws a state with its signal', () => {
   const file = join(root, 'node_modules/.cache/signal.mts')
   mkdirSync(join(file, '..'), { recursive: true })
-  writeFileSync(file, example('values.md', 'AbortController').replace("'lampfield'", JSON.stringify(join(root, 'src/index.ts'))))
-  const output = execFileSync(process.execPath, ['--import', 'tsx', file], { cwd: root, encoding: 'utf8', env: { NO_COLOR: '1' } })
+  writeFileSync(
+    file,
+    example('values.md', 'AbortController').replace(
+      "'lampfield'",
+      JSON.stringify(join(root, 'src/index.ts')),
+    ),
+  )
+  const output = execFileSync(process.execPath, ['--import', 'tsx', file], {
+    cwd: root,
+    encoding: 'utf8',
+    env: { NO_COLOR: '1' },
+  })
   expect(output).toBe("[ { key: 'Custom:door', value: 'RINGING' } ]\n")
 })

@@ -14,7 +14,9 @@ test('a device has one name, in whatever case its beginning is typed', async () 
     { name: 'PJSIP/Alice', state: 'BUSY' },
   ])
   expect(await client.deviceState('CUSTOM:night')).toEqual({ name: 'Custom:night', state: 'INUSE' })
-  expect(await client.hints()).toMatchObject([{ state: 'Busy', devices: [{ name: 'Custom:night' }, { name: 'PJSIP/Alice' }] }])
+  expect(await client.hints()).toMatchObject([
+    { state: 'Busy', devices: [{ name: 'Custom:night' }, { name: 'PJSIP/Alice' }] },
+  ])
   expect(await client.deviceStates('custom:*')).toHaveLength(1)
   // Asterisk distinguishes the names of phones by case.
   expect((await client.deviceState('PJSIP/alice')).state).toBe('INVALID')
@@ -28,5 +30,13 @@ test('a device has one name, in whatever case its beginning is typed', async () 
 })
 
 test('other names stay as they are written', () => {
-  for (const name of ['PJSIP/alice', 'Custom:Night', 'unknown/x', 'custom', '100', 'park:701@default']) expect(deviceName(name)).toBe(name)
+  for (const name of [
+    'PJSIP/alice',
+    'Custom:Night',
+    'unknown/x',
+    'custom',
+    '100',
+    'park:701@default',
+  ])
+    expect(deviceName(name)).toBe(name)
 })

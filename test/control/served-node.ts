@@ -28,7 +28,11 @@ export class ServedNode implements AsyncDisposable {
     })
   }
 
-  static async start(name: string, others: readonly ServedNode[] = [], options: Partial<ControlOptions> = {}): Promise<ServedNode> {
+  static async start(
+    name: string,
+    others: readonly ServedNode[] = [],
+    options: Partial<ControlOptions> = {},
+  ): Promise<ServedNode> {
     const peers = others.flatMap(({ node }) => node.addresses())
     const node = createNode({
       name,
@@ -42,7 +46,11 @@ export class ServedNode implements AsyncDisposable {
     await node.start()
     const served = new ServedNode(node, options)
     await served.server.start({ host: '127.0.0.1', port: 0 })
-    await node.until(() => node.members().filter(({ status, complete }) => status === 'alive' && complete).length === others.length)
+    await node.until(
+      () =>
+        node.members().filter(({ status, complete }) => status === 'alive' && complete).length ===
+        others.length,
+    )
     return served
   }
 

@@ -17,7 +17,8 @@ async function startCluster(...channels: AnyChannel[]) {
   const servers = await cluster.add(3, channels.length > 0 ? { channels } : {})
   await cluster.settle()
   const nodes = servers.map(({ node }) => node) as [Node, Node, Node]
-  const eventually = async (condition: () => boolean): Promise<void> => expect(await cluster.until(condition, 30_000)).toBeDefined()
+  const eventually = async (condition: () => boolean): Promise<void> =>
+    expect(await cluster.until(condition, 30_000)).toBeDefined()
   return { servers, nodes, eventually }
 }
 
@@ -34,7 +35,8 @@ test('load of workers: a sum and a maximum, without workers that have ended', as
 test('a reducer of your own: the majority counts', async () => {
   assertReducerLaws(majority, (random) => (random() < 0.5 ? 'up' : 'down'), { seed: 1 })
   const { nodes, eventually } = await startCluster(services)
-  for (const [index, node] of nodes.entries()) await node.set(services, 'dns', index === 0 ? 'down' : 'up')
+  for (const [index, node] of nodes.entries())
+    await node.set(services, 'dns', index === 0 ? 'down' : 'up')
   await eventually(() => nodes[0].get(services, 'dns')?.up === 2)
   expect(nodes[0].get(services, 'dns')).toEqual({ state: 'up', up: 2, down: 1 })
   expect(nodes[0].explain(services, 'dns').rule).toBe('2 servers report up and 1 report down.')
@@ -51,7 +53,8 @@ test('a web server shows changes in a browser as they happen', async () => {
   const leaving = new AbortController()
   const { body } = await fetch(`${base}/changes`, { signal: leaving.signal })
   const reader = body!.pipeThrough(new TextDecoderStream()).getReader()
-  const next = async (): Promise<unknown> => JSON.parse((await reader.read()).value!.replace(/^data: /, ''))
+  const next = async (): Promise<unknown> =>
+    JSON.parse((await reader.read()).value!.replace(/^data: /, ''))
   expect(await next()).toMatchObject({ key: 'PJSIP/alice', after: 'INUSE' })
   await node.set('device_state', 'PJSIP/alice', 'BUSY')
   expect(await next()).toMatchObject({ key: 'PJSIP/alice', before: 'INUSE', after: 'BUSY' })
@@ -64,9 +67,19 @@ test('a web server shows changes in a browser as they happen', async () => {
 test('a program runs as one file without node_modules, its two nodes find each other by address, and it ends by itself', async () => {
   const outfile = join(makeDirectory(), 'program.mjs')
   // Some libraries are CommonJS, so the file needs `require`.
-  const banner = { js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)" }
+  const banner = {
+    js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
+  }
   const program = join(import.meta.dirname, 'two-nodes.ts')
-  await build({ entryPoints: [program], outfile, bundle: true, platform: 'node', format: 'esm', banner, logLevel: 'error' })
+  await build({
+    entryPoints: [program],
+    outfile,
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+    banner,
+    logLevel: 'error',
+  })
   const { stdout } = await promisify(execFile)(process.execPath, [outfile], { timeout: 110_000 })
   expect(stdout).toBe('second shows INUSE\nand nothing once first has left\n')
 })

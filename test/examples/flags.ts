@@ -1,4 +1,7 @@
-/** Feature flags that every server can change: PUT /checkout switches one on, DELETE /checkout off, and GET /checkout shows it. */
+/**
+ * Feature flags that every server can change: PUT /checkout switches one on, DELETE /checkout off,
+ * and GET /checkout shows it.
+ */
 import { createServer } from 'node:http'
 import { createNode, defineChannel } from 'lampfield'
 

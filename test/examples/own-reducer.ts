@@ -10,7 +10,10 @@ export interface Verdict {
   readonly down: number
 }
 
-/** The majority counts. A reducer is a pure function of the entries: it must not use a clock or earlier results. */
+/**
+ * The majority counts. A reducer is a pure function of the entries: it must not use a clock or
+ * earlier results.
+ */
 export const majority: Reducer<Vote, Verdict> = {
   name: 'majority',
   reduce(entries) {

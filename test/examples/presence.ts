@@ -1,4 +1,7 @@
-/** Who is online in a chat with several servers. Each server knows the users of all. When a server dies, its users are gone everywhere. */
+/**
+ * Who is online in a chat with several servers. Each server knows the users of all. When a server
+ * dies, its users are gone everywhere.
+ */
 import { createNode, defineChannel, isFiniteNumber, sumReducer } from 'lampfield'
 import { WebSocketServer } from 'ws'
 

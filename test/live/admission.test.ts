@@ -1,4 +1,7 @@
-/** Whom a node without a cluster key lets in. All hosts are namespaces, with addresses that count as public ones. */
+/**
+ * Whom a node without a cluster key lets in. All hosts are namespaces, with addresses that count as
+ * public ones.
+ */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { expect, test, type TestContext } from 'vitest'
@@ -9,12 +12,19 @@ import { hasJoined, Server } from './site.ts'
 
 /** 203.0.113.1 and .2 on one network, and behind a router 198.51.100.1 and .2, and 100.64.0.1. */
 function internet(t: TestContext) {
-  const lans = ['203.0.113', '198.51.100', '100.64.0'].map((network) => new Lan(t, 2, (number) => `${network}.${number}/24`))
+  const lans = ['203.0.113', '198.51.100', '100.64.0'].map(
+    (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
+  )
   route(t, lans)
-  return lans.map(({ hosts }) => hosts as [string, string]) as [[string, string], [string, string], [string, string]]
+  return lans.map(({ hosts }) => hosts as [string, string]) as [
+    [string, string],
+    [string, string],
+    [string, string],
+  ]
 }
 
-const refusals = ({ warnings }: Inside): string[] => warnings.filter((warning) => warning.includes('was refused'))
+const refusals = ({ warnings }: Inside): string[] =>
+  warnings.filter((warning) => warning.includes('was refused'))
 const alarms = ({ node }: Inside): string => node.members()[0]!.alarms.join()
 const closed = { admit: 'known', mdns: true } as const
 
@@ -33,14 +43,31 @@ test('a closed server meets its neighbour and a private address, and refuses a s
     const answers = [{ name: tag, type: 'PTR', data: tag }, { name: tag, type: 'TXT', data: 'dnsaddr=/ip4/198.51.100.1/tcp/4001/p2p/' + process.argv[1] }]
     const socket = dgram.createSocket('udp4')
     socket.send(require('dns-packet').encode({ type: 'response', answers }), 5353, '203.0.113.1', () => socket.close())`
-  execFileSync('ip', ['netns', 'exec', far, process.execPath, '-e', announce, await stranger.run(({ node }) => node.peer)])
+  execFileSync('ip', [
+    'netns',
+    'exec',
+    far,
+    process.execPath,
+    '-e',
+    announce,
+    await stranger.run(({ node }) => node.peer),
+  ])
   await stranger.until(({ node }) => node.members()[0]!.alarms.join().includes('stands alone'))
   await pass(2000)
 
-  expect(await server.run(refusals)).toEqual([expect.stringMatching(/^198\.51\.100\.1 was refused.*lampfield invite/)])
+  expect(await server.run(refusals)).toEqual([
+    expect.stringMatching(/^198\.51\.100\.1 was refused.*lampfield invite/),
+  ])
   expect(await server.run(alarms)).toBe('')
-  expect(await server.run(({ node }) => node.list('device_state').map(({ key }) => key))).toEqual(['PJSIP/alice'])
-  expect(await stranger.run(({ node }) => [node.members().length, node.get('device_state', 'PJSIP/alice')])).toEqual([1, undefined])
+  expect(await server.run(({ node }) => node.list('device_state').map(({ key }) => key))).toEqual([
+    'PJSIP/alice',
+  ])
+  expect(
+    await stranger.run(({ node }) => [
+      node.members().length,
+      node.get('device_state', 'PJSIP/alice'),
+    ]),
+  ).toEqual([1, undefined])
 })
 
 test('a closed server lets in its peer by name, and the servers that this one knows', async (t) => {
@@ -63,8 +90,12 @@ test('a closed server lets in its peer by name, and the servers that this one kn
 test('without the setting everyone is let in, with an alarm on a public address', async (t) => {
   const [[here], [far], [vpn]] = internet(t)
   const server = await Server.start(t, { host: here })
-  const others = await Promise.all([far, vpn].map((host) => Server.start(t, { host, peers: ['203.0.113.1'] })))
+  const others = await Promise.all(
+    [far, vpn].map((host) => Server.start(t, { host, peers: ['203.0.113.1'] })),
+  )
   await server.until(hasJoined, 3)
-  expect(await server.run(alarms)).toMatch(/no cluster key.*public address 203\.0\.113\.1.*lampfield invite/)
+  expect(await server.run(alarms)).toMatch(
+    /no cluster key.*public address 203\.0\.113\.1.*lampfield invite/,
+  )
   expect(await others[1]!.run(alarms)).toBe('')
 })

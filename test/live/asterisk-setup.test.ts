@@ -11,7 +11,10 @@ const sites = makeDirectory()
 const modules =
   'res_sorcery_{config,memory,astdb} res_pjproject res_pjsip res_pjsip_{endpoint_identifier_ip,pubsub,outbound_publish,publish_asterisk}'
 
-/** Files of an Asterisk and a node, and programs that stand for `asterisk` and `systemctl`. The second one waits until the test has done it. */
+/**
+ * Files of an Asterisk and a node, and programs that stand for `asterisk` and `systemctl`. The
+ * second one waits until the test has done it.
+ */
 function makeSite(pjsipConf: string, asteriskPort = 5060, protocol = 'udp') {
   const directory = mkdtempSync(join(sites, 'site-'))
   const at = (name: string): string => join(directory, name)
@@ -21,9 +24,13 @@ echo "Transport:  local                 ${protocol}      0      0  127.0.0.1:${a
 printf '%s.so  Module  0  Running  core\\n' ${modules}
 [ ! -e ${at('etc/pjsip_lampfield.conf')} ] || echo " Endpoint:  lampfield"`
   writeFileSync(at('bin/asterisk'), `#!/bin/bash\n${asterisk}\n`, { mode: 0o755 })
-  writeFileSync(at('bin/systemctl'), `#!/bin/sh\necho "$1" > ${at('asked')}\nwhile [ -s ${at('asked')} ]; do sleep 0.1; done\n`, {
-    mode: 0o755,
-  })
+  writeFileSync(
+    at('bin/systemctl'),
+    `#!/bin/sh\necho "$1" > ${at('asked')}\nwhile [ -s ${at('asked')} ]; do sleep 0.1; done\n`,
+    {
+      mode: 0o755,
+    },
+  )
   writeFileSync(at('asked'), '')
   writeFileSync(at('etc/pjsip.conf'), pjsipConf, { mode: 0o640, encoding: 'latin1' })
   writeFileSync(at('etc/pjsip_custom.conf'), '')
@@ -31,8 +38,22 @@ printf '%s.so  Module  0  Running  core\\n' ${modules}
   vi.stubEnv('PATH', `${at('bin')}:${process.env['PATH']}`)
   onTestFinished(() => void vi.unstubAllEnvs())
   const setup = (flags: readonly string[], input?: string): Promise<CliResult> =>
-    cli(['asterisk', 'setup', '--config', at('etc/lampfield.conf'), '--data-dir', at('data'), ...flags], input)
-  const files = () => Object.fromEntries(readdirSync(at('etc')).map((name) => [name, readFileSync(at(`etc/${name}`), 'latin1')]))
+    cli(
+      [
+        'asterisk',
+        'setup',
+        '--config',
+        at('etc/lampfield.conf'),
+        '--data-dir',
+        at('data'),
+        ...flags,
+      ],
+      input,
+    )
+  const files = () =>
+    Object.fromEntries(
+      readdirSync(at('etc')).map((name) => [name, readFileSync(at(`etc/${name}`), 'latin1')]),
+    )
   return { at, setup, files }
 }
 
@@ -44,7 +65,10 @@ test('asterisk setup connects Asterisk with its node, can run again, and --undo 
   onTestFinished(() => asterisk.kill())
   // As an old editor on Windows saved it.
   const { at, setup, files } = makeSite('; Büro\r\n[local]\r\ntype=transport\r\n', asterisk.port)
-  writeFileSync(at('etc/lampfield.conf'), `; Our PBX\n[asterisk]\nsip_listen = 127.0.0.1:${sipPort}\n\n[hints]\n`)
+  writeFileSync(
+    at('etc/lampfield.conf'),
+    `; Our PBX\n[asterisk]\nsip_listen = 127.0.0.1:${sipPort}\n\n[hints]\n`,
+  )
   const before = files()
 
   let node: StartedNode | undefined
@@ -55,14 +79,20 @@ test('asterisk setup connects Asterisk with its node, can run again, and --undo 
     for (const verb of flags.includes('--undo') ? ['stop', 'start'] : ['restart']) {
       await until(() => readFileSync(at('asked'), 'utf8') === `${verb}\n`)
       if (verb !== 'start') await node?.stop()
-      if (verb !== 'stop') node = await startNode(at('data'), ['--config', at('etc/lampfield.conf')])
+      if (verb !== 'stop')
+        node = await startNode(at('data'), ['--config', at('etc/lampfield.conf')])
       writeFileSync(at('asked'), '')
     }
     return result
   }
 
-  expect(await setUp('--yes')).toMatchObject({ code: 0, out: expect.stringContaining('Asterisk is connected.') })
-  await until(async () => (await cli(['get', 'PJSIP/100', '--data-dir', at('data')])).out === 'INUSE\n')
+  expect(await setUp('--yes')).toMatchObject({
+    code: 0,
+    out: expect.stringContaining('Asterisk is connected.'),
+  })
+  await until(
+    async () => (await cli(['get', 'PJSIP/100', '--data-dir', at('data')])).out === 'INUSE\n',
+  )
   const after = files()
   expect(after['pjsip.conf']).toBe(`${before['pjsip.conf']}#tryinclude pjsip_lampfield.conf\n`)
   expect(await setUp()).toMatchObject({ code: 0 })
@@ -92,5 +122,8 @@ test('FreePBX writes pjsip.conf itself, so the line goes into pjsip_custom.conf'
 test('an Asterisk without UDP is set right in the web page of FreePBX', async () => {
   const { at, setup } = makeSite('#include pjsip_custom.conf\n', 5060, 'tcp')
   writeFileSync(at('etc/extensions.conf'), '#include extensions_additional.conf\n')
-  expect(await setup(['--yes'])).toMatchObject({ code: 1, err: expect.stringContaining('Settings > Asterisk SIP Settings') })
+  expect(await setup(['--yes'])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('Settings > Asterisk SIP Settings'),
+  })
 })

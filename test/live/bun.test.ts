@@ -8,12 +8,28 @@ import { Server } from './site.ts'
 
 test('a node under Bun exchanges states with one under Node.js, with a cluster key', async (t) => {
   // It is too large for every "npm ci".
-  const [directory, name] = [join(root, 'node_modules/.cache/bun'), `@oven/bun-linux-${process.arch === 'arm64' ? 'aarch64' : 'x64'}`]
-  execFileSync('npm', ['install', '--prefix', directory, '--prefer-offline', '--no-audit', '--no-fund', `${name}@1.5.0`], { stdio: 'pipe' })
+  const [directory, name] = [
+    join(root, 'node_modules/.cache/bun'),
+    `@oven/bun-linux-${process.arch === 'arm64' ? 'aarch64' : 'x64'}`,
+  ]
+  execFileSync(
+    'npm',
+    [
+      'install',
+      '--prefix',
+      directory,
+      '--prefer-offline',
+      '--no-audit',
+      '--no-fund',
+      `${name}@1.5.0`,
+    ],
+    { stdio: 'pipe' },
+  )
   const server = await Server.start(t, { clusterKey: new Uint8Array(32) })
   // Only long messages need the cipher that Bun can lack.
   const peers = await server.run(async ({ node }) => {
-    for (let number = 0; number < 500; number += 1) await node.set('device_state', `PJSIP/${number}`, 'INUSE')
+    for (let number = 0; number < 500; number += 1)
+      await node.set('device_state', `PJSIP/${number}`, 'INUSE')
     return node.addresses()
   })
   const program = `import { createNode } from '${root}/src/index.ts'
@@ -26,6 +42,8 @@ test('a node under Bun exchanges states with one under Node.js, with a cluster k
     console.log(typeof Bun)`
   writeFileSync(join(directory, 'program.ts'), program)
   const bun = join(directory, 'node_modules', name, 'bin/bun')
-  expect(execFileSync(bun, ['program.ts'], { cwd: directory, encoding: 'utf8', timeout: 60_000 })).toBe('object\n')
+  expect(
+    execFileSync(bun, ['program.ts'], { cwd: directory, encoding: 'utf8', timeout: 60_000 }),
+  ).toBe('object\n')
   await server.until(({ node }) => node.list('mwi').length === 500)
 })

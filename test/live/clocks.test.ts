@@ -11,10 +11,15 @@ import { until } from '../wait.ts'
 const directory = makeDirectory()
 const program = await bundle('src/cli/main.ts')
 
-/** The environment of a program whose clock is ahead. `faketime` itself would keep signals from the program. */
+/**
+ * The environment of a program whose clock is ahead. `faketime` itself would keep signals from the
+ * program.
+ */
 const clockAhead = (minutes: number): NodeJS.ProcessEnv => ({
   PATH: process.env['PATH'],
-  LD_PRELOAD: execFileSync('faketime', ['-m', 'now', 'printenv', 'LD_PRELOAD'], { encoding: 'utf8' }).trim(),
+  LD_PRELOAD: execFileSync('faketime', ['-m', 'now', 'printenv', 'LD_PRELOAD'], {
+    encoding: 'utf8',
+  }).trim(),
   FAKETIME: `+${minutes}m`,
   FAKETIME_DONT_FAKE_MONOTONIC: '1',
 })
@@ -25,10 +30,23 @@ test.runIf(has('root', 'ip', 'faketime')).for([0, 10])(
     const lan = new Lan(t, 3)
     const [conf, hook] = [join(directory, 'lampfield.conf'), join(directory, 'hook')]
     writeFileSync(hook, '#!/bin/sh\necho "$3>$4" >> "$LAMPFIELD_DATA_DIR.hooks"\n', { mode: 0o755 })
-    writeFileSync(conf, `[reducers]\nlatest = Custom:night*\n[hooks]\non_change = ${hook}\npattern = Custom:*\n`)
+    writeFileSync(
+      conf,
+      `[reducers]\nlatest = Custom:night*\n[hooks]\non_change = ${hook}\npattern = Custom:*\n`,
+    )
     const dataOf = (name: string): string => join(directory, `${name}${minutes}`)
     const [first] = ['a', 'b', 'c'].map((name, index) => {
-      const start = [process.execPath, program, 'start', '--config', conf, '--name', name, '--data-dir', dataOf(name)]
+      const start = [
+        process.execPath,
+        program,
+        'start',
+        '--config',
+        conf,
+        '--name',
+        name,
+        '--data-dir',
+        dataOf(name),
+      ]
       const child = spawn('ip', ['netns', 'exec', lan.hosts[index]!, ...start], {
         stdio: 'ignore',
         env: clockAhead(name === 'a' ? minutes : 0),
@@ -42,14 +60,19 @@ test.runIf(has('root', 'ip', 'faketime')).for([0, 10])(
       await on(name, `set Custom:night ${state}`)
       await on(name, `mwi set 200@default ${messages}`)
     }
-    const show = async (names: readonly string[], state: string, messages: number): Promise<void> => {
+    const show = async (
+      names: readonly string[],
+      state: string,
+      messages: number,
+    ): Promise<void> => {
       for (const name of names) {
         await expect.poll(() => on(name, 'get Custom:night')).toBe(`${state}\n`)
         await expect.poll(() => on(name, 'mwi get 200@default')).toBe(`${messages} new, 0 old\n`)
       }
     }
     const isFirst = async (status: string): Promise<void> => {
-      for (const name of ['b', 'c']) await until(async () => new RegExp(`\\ba +${status}`).test(await on(name, 'members')))
+      for (const name of ['b', 'c'])
+        await until(async () => new RegExp(`\\ba +${status}`).test(await on(name, 'members')))
     }
 
     await isFirst('alive')

@@ -15,10 +15,13 @@ const hook = join(directory, 'hook')
 const hookLog = join(directory, 'hook.log')
 const flags = ['--config', conf, '--name', 'alpha']
 
-const alpha = (...args: readonly string[]): Promise<CliResult> => cli([...args, '--data-dir', join(directory, 'alpha')])
-const beta = (...args: readonly string[]): Promise<CliResult> => cli([...args, '--data-dir', join(directory, 'beta')])
+const alpha = (...args: readonly string[]): Promise<CliResult> =>
+  cli([...args, '--data-dir', join(directory, 'alpha')])
+const beta = (...args: readonly string[]): Promise<CliResult> =>
+  cli([...args, '--data-dir', join(directory, 'beta')])
 
-const betaShows = (device: string, state: string): Promise<void> => until(async () => (await beta('get', device)).out.trim() === state)
+const betaShows = (device: string, state: string): Promise<void> =>
+  until(async () => (await beta('get', device)).out.trim() === state)
 
 let nodes: { alpha: StartedNode; beta: StartedNode }
 
@@ -28,7 +31,10 @@ beforeAll(async () => {
   writeFileSync(conf, '[hints]\nhint = 1234, Custom:lamp&PJSIP/alice\n')
   const first = await startNode(join(directory, 'alpha'), flags)
   const [address = ''] = JSON.parse((await alpha('members', '--json')).out)[0].addresses
-  nodes = { alpha: first, beta: await startNode(join(directory, 'beta'), ['--name', 'beta', '--peer', address]) }
+  nodes = {
+    alpha: first,
+    beta: await startNode(join(directory, 'beta'), ['--name', 'beta', '--peer', address]),
+  }
   await until(async () => (await beta('check', '--others', '1')).code === 0)
 })
 
@@ -40,7 +46,9 @@ test('a state that one server sets is shown by the other, until it is withdrawn'
   expect(await alpha('set', 'Custom:lamp', 'inuse')).toEqual({ code: 0, out: '', err: '' })
   await betaShows('Custom:lamp', 'INUSE')
   expect((await beta('devices', 'Custom:*')).out).toBe('DEVICE       STATE\nCustom:lamp  INUSE\n')
-  expect(JSON.parse((await beta('devices', '--json')).out)).toEqual([{ name: 'Custom:lamp', state: 'INUSE' }])
+  expect(JSON.parse((await beta('devices', '--json')).out)).toEqual([
+    { name: 'Custom:lamp', state: 'INUSE' },
+  ])
   expect((await alpha('hints')).out).toContain('1234@default  Custom:lamp&PJSIP/alice  InUse')
   expect((await alpha('unset', 'Custom:lamp')).code).toBe(0)
   await betaShows('Custom:lamp', 'INVALID')
@@ -65,45 +73,73 @@ test('explain shows what each server reports, and what happened since a time', a
 test('mailboxes are shared', async () => {
   await alpha('mwi', 'set', '100', '2', '1')
   await until(async () => (await beta('mwi', 'get', '100')).out === '2 new, 1 old\n')
-  expect((await beta('explain', '--channel', 'mwi', '100')).out).toMatch(/^100@default is 2 new, 1 old\./)
+  expect((await beta('explain', '--channel', 'mwi', '100')).out).toMatch(
+    /^100@default is 2 new, 1 old\./,
+  )
   expect((await beta('mailboxes')).out).toBe('MAILBOX      NEW  OLD\n100@default    2    1\n')
   expect(await beta('mwi', 'get', '200')).toMatchObject({ code: 1 })
   expect(await beta('mwi', 'set', '100', 'many', '0')).toMatchObject({ code: 2 })
 })
 
 test('listings have JSON, and the open cluster is mentioned', async () => {
-  expect((await alpha('members')).out).toMatch(/beta +alive .*\ncluster "lampfield" is open: everyone on the network can join/s)
-  expect(JSON.parse((await alpha('members', '--json')).out)).toMatchObject([{ name: 'alpha' }, { name: 'beta', status: 'alive' }])
-  expect(JSON.parse((await alpha('settings', '--json')).out)).toContainEqual({ name: 'name', value: 'alpha', source: '--name' })
-  expect(JSON.parse((await alpha('bench', '--changes', '2', '--json')).out)).toMatchObject({ changes: 2, members: [{ name: 'beta' }] })
+  expect((await alpha('members')).out).toMatch(
+    /beta +alive .*\ncluster "lampfield" is open: everyone on the network can join/s,
+  )
+  expect(JSON.parse((await alpha('members', '--json')).out)).toMatchObject([
+    { name: 'alpha' },
+    { name: 'beta', status: 'alive' },
+  ])
+  expect(JSON.parse((await alpha('settings', '--json')).out)).toContainEqual({
+    name: 'name',
+    value: 'alpha',
+    source: '--name',
+  })
+  expect(JSON.parse((await alpha('bench', '--changes', '2', '--json')).out)).toMatchObject({
+    changes: 2,
+    members: [{ name: 'beta' }],
+  })
   expect((await alpha('channels')).out).toMatch(/^device_state +yes +yes/m)
 })
 
 test('the console understands the words of Asterisk', async () => {
-  expect((await alpha('-rx', 'devstate change Custom:night INUSE')).out).toBe('Changing night to INUSE\n')
-  expect((await alpha('-rx', 'devstate list')).out).toContain("--- Name: 'Custom:night'  State: 'INUSE'\n")
+  expect((await alpha('-rx', 'devstate change Custom:night INUSE')).out).toBe(
+    'Changing night to INUSE\n',
+  )
+  expect((await alpha('-rx', 'devstate list')).out).toContain(
+    "--- Name: 'Custom:night'  State: 'INUSE'\n",
+  )
   const row =
     '1234@default                  : Custom:lamp&PJSIP/alice                                       State:InUse&Ringing   Presence:not_set'
   expect((await alpha('-rx', 'core show hints')).out).toContain(row)
   expect((await alpha('-rx', 'clm show members')).out).toMatch(
     /=== Node Name: beta\n=== ==> ID: 0x[0-9a-f]{12}\n=== ==> Address: 127\.0\.0\.1:\d+\n=== ==> Member: Yes/,
   )
-  expect((await alpha('-rx', 'evt show event channels')).out).toContain('=== ==> Publishing Event Type: mwi\n')
-  expect((await alpha('-rx', 'core show settings')).out).toMatch(/^ {2}Entity ID: {19}[0-9a-f:]{17}$/m)
+  expect((await alpha('-rx', 'evt show event channels')).out).toContain(
+    '=== ==> Publishing Event Type: mwi\n',
+  )
+  expect((await alpha('-rx', 'core show settings')).out).toMatch(
+    /^ {2}Entity ID: {19}[0-9a-f:]{17}$/m,
+  )
   expect((await alpha('-rx', 'get Custom:night')).out).toBe('INUSE\n')
   expect(await alpha('-rx', 'core show nothing')).toMatchObject({
     code: 1,
     out: expect.stringContaining("No such command 'core show nothing'"),
   })
-  const piped = await cli(['console', '--data-dir', join(directory, 'alpha')], 'core show version\nget Custom:night\nexit\n')
+  const piped = await cli(
+    ['console', '--data-dir', join(directory, 'alpha')],
+    'core show version\nget Custom:night\nexit\n',
+  )
   expect(piped).toMatchObject({ code: 0, out: expect.stringMatching(/^Lampfield .*\nINUSE\n$/) })
 })
 
 test('commands and device names are completed', async () => {
-  const candidates = async (line: string): Promise<string[]> => (await cli(['complete', '--', line])).out.trim().split('\n')
+  const candidates = async (line: string): Promise<string[]> =>
+    (await cli(['complete', '--', line])).out.trim().split('\n')
   expect(await candidates('lampfield me')).toEqual(['members'])
   expect(await candidates('lampfield mwi ')).toEqual(['get', 'set', 'unset'])
-  expect(await candidates(`lampfield get --data-dir ${directory}/alpha Custom:n`)).toEqual(['Custom:night'])
+  expect(await candidates(`lampfield get --data-dir ${directory}/alpha Custom:n`)).toEqual([
+    'Custom:night',
+  ])
   expect(await candidates('lampfield set Custom:night BU')).toEqual(['BUSY'])
   expect(await candidates('lampfield explain --s')).toEqual(['--since'])
 })
@@ -111,9 +147,20 @@ test('commands and device names are completed', async () => {
 test('a node on another machine answers with its token', async () => {
   const [token, port] = [join(directory, 'token'), await freePort()]
   writeFileSync(token, `"${'s3cret'.repeat(4)}"\r\n`, { mode: 0o600 })
-  const node = await startNode(join(directory, 'remote'), ['--name', 'remote', '--http', String(port), '--http-token-file', token])
-  const remote = (...args: readonly string[]): Promise<CliResult> => cli(['--node', `127.0.0.1:${port}`, ...args])
-  expect(await remote('members')).toMatchObject({ code: 2, err: expect.stringContaining('asks for a token: give its token file') })
+  const node = await startNode(join(directory, 'remote'), [
+    '--name',
+    'remote',
+    '--http',
+    String(port),
+    '--http-token-file',
+    token,
+  ])
+  const remote = (...args: readonly string[]): Promise<CliResult> =>
+    cli(['--node', `127.0.0.1:${port}`, ...args])
+  expect(await remote('members')).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('asks for a token: give its token file'),
+  })
   expect((await remote('members', '--token-file', token)).out).toContain(' remote ')
   expect((await remote('-rx', 'core show version')).code).toBe(2)
   expect(await node.stop()).toBe(0)
@@ -122,9 +169,16 @@ test('a node on another machine answers with its token', async () => {
 test('where names the servers that can reach a phone, the free one first', async () => {
   await alpha('set', 'PJSIP/carol', 'INUSE')
   await beta('set', 'PJSIP/carol', 'NOT_INUSE')
-  await until(async () => JSON.parse((await alpha('where', 'PJSIP/carol', '--json')).out).length === 2)
-  expect((await alpha('where', 'PJSIP/carol')).out).toMatch(/^SERVER .*\nbeta .* NOT_INUSE .*\nalpha .* INUSE /)
-  expect(await alpha('where', 'PJSIP/nobody')).toMatchObject({ code: 1, out: 'no live server can reach this device\n' })
+  await until(
+    async () => JSON.parse((await alpha('where', 'PJSIP/carol', '--json')).out).length === 2,
+  )
+  expect((await alpha('where', 'PJSIP/carol')).out).toMatch(
+    /^SERVER .*\nbeta .* NOT_INUSE .*\nalpha .* INUSE /,
+  )
+  expect(await alpha('where', 'PJSIP/nobody')).toMatchObject({
+    code: 1,
+    out: 'no live server can reach this device\n',
+  })
 })
 
 test('watch goes on after a restart of the node', async () => {
@@ -132,8 +186,14 @@ test('watch goes on after a restart of the node', async () => {
   const node = await start()
   const [stdout, stderr] = [new PassThrough(), new PassThrough()]
   let seen = ''
-  for (const stream of [stdout, stderr]) stream.on('data', (part: Buffer) => (seen += part.toString()))
-  void run(['watch', '--data-dir', join(directory, 'watched')], { env: {}, stdin: Readable.from([]), stdout, stderr })
+  for (const stream of [stdout, stderr])
+    stream.on('data', (part: Buffer) => (seen += part.toString()))
+  void run(['watch', '--data-dir', join(directory, 'watched')], {
+    env: {},
+    stdin: Readable.from([]),
+    stdout,
+    stderr,
+  })
   const change = (state: string): Promise<void> =>
     until(async () => {
       await cli(['set', 'PJSIP/dora', state, '--data-dir', join(directory, 'watched')])
@@ -149,7 +209,10 @@ test('watch goes on after a restart of the node', async () => {
 })
 
 test('SIGHUP reads the configuration again: hints and hooks change at once, other settings wait', async () => {
-  writeFileSync(conf, `[general]\ncluster = other\n[hints]\nhint = 99, Custom:lamp\n[hooks]\non_change = ${hook}\n`)
+  writeFileSync(
+    conf,
+    `[general]\ncluster = other\n[hints]\nhint = 99, Custom:lamp\n[hooks]\non_change = ${hook}\n`,
+  )
   nodes.alpha.process.kill('SIGHUP')
   await until(() => nodes.alpha.log().includes('the node must be restarted for cluster'))
   expect((await alpha('hints')).out).toContain('99@default')
@@ -157,10 +220,15 @@ test('SIGHUP reads the configuration again: hints and hooks change at once, othe
     expect.objectContaining({ name: 'cluster', value: 'lampfield' }),
   )
   await beta('set', 'Custom:hooked', 'BUSY')
-  await until(() => existsSync(hookLog) && readFileSync(hookLog, 'utf8') === 'device_state Custom:hooked  BUSY\n')
+  await until(
+    () =>
+      existsSync(hookLog) && readFileSync(hookLog, 'utf8') === 'device_state Custom:hooked  BUSY\n',
+  )
   writeFileSync(conf, '[general]\nclustr = other\n')
   nodes.alpha.process.kill('SIGHUP')
-  await until(() => nodes.alpha.log().includes(`the configuration stays as it was: ${conf}:2: clustr is unknown`))
+  await until(() =>
+    nodes.alpha.log().includes(`the configuration stays as it was: ${conf}:2: clustr is unknown`),
+  )
 })
 
 test('a node runs also when another program has the port of its page', async () => {
@@ -201,13 +269,24 @@ test('a node that is stopped leaves, and its states are discarded at once', asyn
   expect(await nodes.alpha.stop()).toBe(0)
   // A server that did not say so would be missed later.
   await until(async () => (await beta('get', 'Custom:restart')).out === 'INVALID\n', 3000)
-  expect(await alpha('members')).toMatchObject({ code: 1, err: expect.stringContaining('no node runs with data directory') })
+  expect(await alpha('members')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('no node runs with data directory'),
+  })
 })
 
 test('the last states of a server that has ended are known until it is forgotten', async () => {
-  expect((await beta('devices', '--server', 'alpha')).out).toMatch(/^this server has left, .*\nDEVICE .*\n(.*\n)*Custom:restart +INUSE /)
-  expect(await beta('forget', 'beta')).toMatchObject({ code: 2, err: 'lampfield: beta is alive: stop its node first\n' })
+  expect((await beta('devices', '--server', 'alpha')).out).toMatch(
+    /^this server has left, .*\nDEVICE .*\n(.*\n)*Custom:restart +INUSE /,
+  )
+  expect(await beta('forget', 'beta')).toMatchObject({
+    code: 2,
+    err: 'lampfield: beta is alive: stop its node first\n',
+  })
   expect(await beta('forget', 'Alpha')).toEqual({ code: 0, out: '', err: '' })
   await until(async () => !(await beta('members')).out.includes('alpha'))
-  expect(await beta('forget', 'alpha')).toMatchObject({ code: 1, err: expect.stringContaining('there is no server alpha') })
+  expect(await beta('forget', 'alpha')).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('there is no server alpha'),
+  })
 })

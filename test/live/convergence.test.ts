@@ -1,4 +1,7 @@
-/** Real nodes converge in the topologies and under the faults that `cluster/membership` has in virtual time. */
+/**
+ * Real nodes converge in the topologies and under the faults that `cluster/membership` has in
+ * virtual time.
+ */
 import { createNode, type Node, type NodeOptions } from 'lampfield'
 import { expect, test, type TestContext } from 'vitest'
 import { readOptions } from '../../src/cluster/options.ts'
@@ -15,11 +18,27 @@ class Firewalled {
     readonly mayDial: (from: string, to: string) => boolean,
   ) {}
 
-  async start(name: string, peers: readonly Node[], options: NodeOptions = {}, isStandby = false): Promise<Node> {
-    const all = { name, mdns: false, listen: ['127.0.0.1:0'], peers: peers.flatMap((peer) => peer.addresses()), ...options }
-    const isOpen = (address: string): boolean => this.nodes.some((to) => to.addresses().includes(address) && this.mayDial(name, to.name))
+  async start(
+    name: string,
+    peers: readonly Node[],
+    options: NodeOptions = {},
+    isStandby = false,
+  ): Promise<Node> {
+    const all = {
+      name,
+      mdns: false,
+      listen: ['127.0.0.1:0'],
+      peers: peers.flatMap((peer) => peer.addresses()),
+      ...options,
+    }
+    const isOpen = (address: string): boolean =>
+      this.nodes.some((to) => to.addresses().includes(address) && this.mayDial(name, to.name))
     class Network extends Libp2pNetwork {
-      override dial(addresses: readonly string[], peer?: string, responseMs?: number): Promise<string | undefined> {
+      override dial(
+        addresses: readonly string[],
+        peer?: string,
+        responseMs?: number,
+      ): Promise<string | undefined> {
         return super.dial(addresses.filter(isOpen), peer, responseMs)
       }
     }
@@ -37,13 +56,20 @@ class Firewalled {
 
 test('two sites of 7 servers share all states over the one link between them, which comes up last', async (t) => {
   let isUp = false
-  const cluster = new Firewalled(t, (from, to) => from[0] === to[0] || (isUp && from === 'b0' && to === 'a0'))
+  const cluster = new Firewalled(
+    t,
+    (from, to) => from[0] === to[0] || (isUp && from === 'b0' && to === 'a0'),
+  )
   const { nodes } = cluster
   for (const site of ['a', 'b']) {
     const first = await cluster.start(`${site}0`, nodes.slice(0, 1))
     for (let number = 1; number < 7; number += 1) await cluster.start(`${site}${number}`, [first])
   }
-  await until(() => nodes.every((node) => node.stats()['connections'] === 6 && node.list('device_state').length === 7))
+  await until(() =>
+    nodes.every(
+      (node) => node.stats()['connections'] === 6 && node.list('device_state').length === 7,
+    ),
+  )
   // Gossipsub fills its mesh with the peers of the site.
   await pass(1000)
   isUp = true
@@ -65,16 +91,32 @@ test('two sites of 7 servers share all states over the one link between them, wh
 })
 
 test('a node whose event loop is blocked for 0.8 s of every 2 drops a leader that has lost power', async (t) => {
-  const [leader, observer, third] = await startAll(t, [{ name: 'leader' }, { name: 'observer' }, { name: 'third' }])
+  const [leader, observer, third] = await startAll(t, [
+    { name: 'leader' },
+    { name: 'observer' },
+    { name: 'third' },
+  ])
   await leader!.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
-  await observer!.until(({ node }) => node.get('device_state', 'PJSIP/alice') === 'INUSE' && node.leader('device_state')?.name === 'leader')
-  await observer!.run(() => void setInterval(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800), 2000))
+  await observer!.until(
+    ({ node }) =>
+      node.get('device_state', 'PJSIP/alice') === 'INUSE' &&
+      node.leader('device_state')?.name === 'leader',
+  )
+  await observer!.run(
+    () =>
+      void setInterval(
+        () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800),
+        2000,
+      ),
+  )
   await pass(5000)
   leader!.signal('SIGSTOP')
   await observer!.until(({ node }) => node.get('device_state', 'PJSIP/alice') === undefined)
   for (const server of [observer!, third!]) {
     await server.until(({ node }) => node.leader('device_state')?.name !== 'leader')
-    const dead = await server.run(({ events }) => events.flatMap(({ detail }) => (detail.to === 'dead' ? detail.name : [])))
+    const dead = await server.run(({ events }) =>
+      events.flatMap(({ detail }) => (detail.to === 'dead' ? detail.name : [])),
+    )
     expect(dead).toEqual(['leader'])
   }
 })

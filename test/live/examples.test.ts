@@ -1,4 +1,7 @@
-/** The programs of test/examples, each on three servers that find each other, of which one is killed. */
+/**
+ * The programs of test/examples, each on three servers that find each other, of which one is
+ * killed.
+ */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -27,7 +30,10 @@ class Program {
   start(): void {
     const cwd = join(directory, this.host)
     mkdirSync(cwd, { recursive: true })
-    this.#process = spawn('ip', ['netns', 'exec', this.host, process.execPath, this.file], { cwd, stdio: ['ignore', 'pipe', 'inherit'] })
+    this.#process = spawn('ip', ['netns', 'exec', this.host, process.execPath, this.file], {
+      cwd,
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
     this.#process.stdout!.on('data', (data) => void (this.output += data))
   }
 
@@ -38,7 +44,16 @@ class Program {
   /** Sends a request from the host itself. Undefined while its server does not run. */
   request(path: string, method = 'GET'): string | undefined {
     try {
-      const command = ['netns', 'exec', this.host, 'curl', '-sS', '-X', method, `http://127.0.0.1:8080/${path}`]
+      const command = [
+        'netns',
+        'exec',
+        this.host,
+        'curl',
+        '-sS',
+        '-X',
+        method,
+        `http://127.0.0.1:8080/${path}`,
+      ]
       return execFileSync('ip', command, { encoding: 'utf8', stdio: 'pipe' })
     } catch {
       return undefined
@@ -46,7 +61,10 @@ class Program {
   }
 }
 
-async function startThree(context: TestContext, name: string): Promise<[Program, Program, Program]> {
+async function startThree(
+  context: TestContext,
+  name: string,
+): Promise<[Program, Program, Program]> {
   const { hosts } = new Lan(context, 3)
   const file = await bundle(`test/examples/${name}.ts`)
   return hosts.map((host) => new Program(context, file, host)) as [Program, Program, Program]
@@ -62,7 +80,10 @@ test('presence: a user is online while one of his connections is open, on any se
         .on('message', (data) => console.log(JSON.parse(data).join())).on('error', () => setTimeout(connect, 100))
       connect()`
     const node = [process.execPath, '--input-type=module', '-e', source]
-    const browser = spawn('ip', ['netns', 'exec', server.host, ...node], { cwd: root, stdio: ['ignore', 'pipe', 'inherit'] })
+    const browser = spawn('ip', ['netns', 'exec', server.host, ...node], {
+      cwd: root,
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
     let output = ''
     browser.stdout.on('data', (data) => void (output += data))
     context.onTestFinished(() => void browser.kill('SIGKILL'))
@@ -100,7 +121,8 @@ test('flags: a flag outlives its server, and a server that was away starts with 
 
 test('cron: one server runs the job, and another one goes on when it dies', async (context) => {
   const servers = await startThree(context, 'cron')
-  const timesOf = ({ output }: Program): number[] => [...output.matchAll(/report at (\d+)/g)].map(([, time]) => Number(time))
+  const timesOf = ({ output }: Program): number[] =>
+    [...output.matchAll(/report at (\d+)/g)].map(([, time]) => Number(time))
   const leaders = (): Program[] => servers.filter((server) => timesOf(server).length >= 3)
   await expect.poll(() => leaders().length).toBe(1)
   const [first] = leaders()

@@ -4,22 +4,31 @@ import type { Inside } from './inside.ts'
 import { Lan } from '../lan.ts'
 import { expectWithin, hasJoined, startAll, type Server } from './site.ts'
 
-const lampsOf = (servers: readonly Server[]): string[] => servers.map((_, index) => `PJSIP/${index + 1}`)
+const lampsOf = (servers: readonly Server[]): string[] =>
+  servers.map((_, index) => `PJSIP/${index + 1}`)
 
 /** Each server sets its own lamp. */
 async function set(servers: readonly Server[], state: string): Promise<void> {
-  const setLamp = ({ node }: Inside, lamp: string, state: string): Promise<void> => node.set('device_state', lamp, state as 'INUSE')
-  await Promise.all(lampsOf(servers).map((lamp, index) => servers[index]!.run(setLamp, lamp, state)))
+  const setLamp = ({ node }: Inside, lamp: string, state: string): Promise<void> =>
+    node.set('device_state', lamp, state as 'INUSE')
+  await Promise.all(
+    lampsOf(servers).map((lamp, index) => servers[index]!.run(setLamp, lamp, state)),
+  )
 }
 
 /** Resolves when each of these servers shows all these lamps in this state. */
-async function show(servers: readonly Server[], lamps: readonly string[], state: string | undefined): Promise<void> {
+async function show(
+  servers: readonly Server[],
+  lamps: readonly string[],
+  state: string | undefined,
+): Promise<void> {
   const shows = ({ node }: Inside, lamps: readonly string[], state: string | undefined): boolean =>
     lamps.every((lamp) => node.get('device_state', lamp) === state)
   await Promise.all(servers.map((each) => each.until(shows, lamps, state)))
 }
 
-const areNear = ({ node }: Inside): boolean => node.members().every(({ connected, distance }) => connected && distance === 'near')
+const areNear = ({ node }: Inside): boolean =>
+  node.members().every(({ connected, distance }) => connected && distance === 'near')
 
 async function cutAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   const name = mdns ? 'with mDNS' : 'without mDNS'
@@ -31,14 +40,18 @@ async function cutAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   const lamps = lampsOf(servers)
   await set(servers, 'INUSE')
   await show(servers, lamps, 'INUSE')
-  // On a busy machine a neighbour looks far until one ping is quick. While its first pings are under way, it can look near without one.
+  // On a busy machine a neighbour looks far until one ping is quick. While its first pings are
+  // under way, it can look near without one.
   await Promise.all(servers.map((each) => each.until(areNear)))
   await setTimeout(3000)
   await Promise.all(servers.map((each) => each.until(areNear)))
 
   lan.unplug(lan.hosts[2]!)
   const isHealed = setTimeout(15_000)
-  const isSeen = Promise.all([show(staying, lamps.slice(2), undefined), show(away, lamps.slice(0, 2), undefined)])
+  const isSeen = Promise.all([
+    show(staying, lamps.slice(2), undefined),
+    show(away, lamps.slice(0, 2), undefined),
+  ])
   await expectWithin(5000, `${name}, a silent death is seen`, isSeen)
   await set(servers, 'RINGING')
   await isHealed
@@ -77,7 +90,9 @@ test('a server that was suspended for 10 s accuses no other one when it continue
   for (const server of servers) {
     expect(await server.run(hasJoined, 3)).toBe(true)
     const isDeath = ({ events }: Inside, since: number) =>
-      events.filter(({ at, type, detail }) => at > since && type === 'member' && detail.to === 'dead')
+      events.filter(
+        ({ at, type, detail }) => at > since && type === 'member' && detail.to === 'dead',
+      )
     expect(await server.run(isDeath, continuedAt)).toEqual([])
   }
 })
@@ -87,12 +102,14 @@ test('a server that is frozen while another one stops for a restart gets the goo
   const [leaving, frozen] = servers as [Server, Server]
   await set(servers, 'INUSE')
   await show(servers, lampsOf(servers), 'INUSE')
-  // It then sends before it reads. The second write to a closed socket fails, and Node.js discards what is still unread.
+  // It then sends before it reads. The second write to a closed socket fails, and Node.js discards
+  // what is still unread.
   const hasThawed = frozen.run(async ({ node }) => {
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200)
     for (const lamp of ['PJSIP/3', 'PJSIP/4', 'PJSIP/5']) {
       await node.set('device_state', lamp, 'INUSE')
-      for (let tick = 0; tick < 10; tick += 1) await new Promise((resolve) => process.nextTick(resolve))
+      for (let tick = 0; tick < 10; tick += 1)
+        await new Promise((resolve) => process.nextTick(resolve))
     }
   })
   await setTimeout(100)

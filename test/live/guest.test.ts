@@ -1,7 +1,18 @@
-/** A node does no harm to the process around it: no error escapes from it, and nothing of it outlives its stop. */
+/**
+ * A node does no harm to the process around it: no error escapes from it, and nothing of it
+ * outlives its stop.
+ */
 import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, readdirSync, readlinkSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readlinkSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { ip, Lan } from '../lan.ts'
@@ -17,12 +28,18 @@ const directory = makeDirectory()
 function giveFiles(t: TestContext, host: string, files: Readonly<Record<string, string>>): void {
   mkdirSync(`/etc/netns/${host}`, { recursive: true })
   t.onTestFinished(() => rmSync(`/etc/netns/${host}`, { recursive: true }))
-  for (const [name, text] of Object.entries(files)) writeFileSync(`/etc/netns/${host}/${name}`, text)
+  for (const [name, text] of Object.entries(files))
+    writeFileSync(`/etc/netns/${host}/${name}`, text)
 }
 
 describe('no error escapes', () => {
-  /** An uncaught error or an unhandled rejection ends the process of a server, and the next call fails. */
-  async function startPair(t: TestContext): Promise<{ pid: number; survive(key: string, during: Fault): Promise<void> }> {
+  /**
+   * An uncaught error or an unhandled rejection ends the process of a server, and the next call
+   * fails.
+   */
+  async function startPair(
+    t: TestContext,
+  ): Promise<{ pid: number; survive(key: string, during: Fault): Promise<void> }> {
     const [here, there] = new Lan(t, 2).hosts as [string, string]
     giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
     const dataDirectory = mkdtempSync(join(directory, 'data-'))
@@ -46,7 +63,10 @@ describe('no error escapes', () => {
           await other.run(write, `Custom:${key} there`)
         })
         for (const each of [server, other])
-          await each.until(({ node }, pattern) => node.list('device_state', pattern).length === 2, `Custom:${key} *`)
+          await each.until(
+            ({ node }, pattern) => node.list('device_state', pattern).length === 2,
+            `Custom:${key} *`,
+          )
         await server.until(({ node }) => node.members()[0]!.alarms.length === 0)
       },
     }
@@ -58,7 +78,8 @@ describe('no error escapes', () => {
   test('when the process has no file descriptor for six seconds', async (t) => {
     if (!has('prlimit')) t.skip()
     const { pid, survive } = await startPair(t)
-    const limit = (count: number): void => void execFileSync('prlimit', [`--pid=${pid}`, `--nofile=${count}:`])
+    const limit = (count: number): void =>
+      void execFileSync('prlimit', [`--pid=${pid}`, `--nofile=${count}:`])
     await survive('descriptors', async (work) => {
       limit(3)
       await Promise.all([work(), pass(6000)])
@@ -98,7 +119,10 @@ describe('no error escapes', () => {
     expect(await server.run(hasJoined, 1)).toBe(true)
   })
 
-  /** System calls, their error, and the open files for which they fail. Node.js itself cannot live without reading and writing. */
+  /**
+   * System calls, their error, and the open files for which they fail. Node.js itself cannot live
+   * without reading and writing.
+   */
   const faults: readonly [calls: string, error: string, files?: RegExp][] = [
     ['socket', 'EMFILE'],
     ['accept4,socketpair,pipe2,openat', 'EMFILE'],
@@ -118,15 +142,25 @@ describe('no error escapes', () => {
     for (const [calls, error, files] of faults) {
       // The first four lead to this test.
       const descriptors = readdirSync(`/proc/${pid}/fd`).filter((number) => Number(number) > 3)
-      const paths = descriptors.map((number) => linkOf(`/proc/${pid}/fd/${number}`)).filter((path) => files?.test(path))
+      const paths = descriptors
+        .map((number) => linkOf(`/proc/${pid}/fd/${number}`))
+        .filter((path) => files?.test(path))
       await survive(`${calls}-${error}`, async (work) => {
         // Other processors lack some of these calls.
         const set = calls.replaceAll(/\w+/g, '?$&')
-        const filter = [`--trace=${set}`, `--inject=${set}:error=${error}`, ...paths.map((path) => `--trace-path=${path}`)]
-        const strace = spawn('strace', ['--follow-forks', `--attach=${pid}`, ...filter], { stdio: ['ignore', 'ignore', 'pipe'] })
+        const filter = [
+          `--trace=${set}`,
+          `--inject=${set}:error=${error}`,
+          ...paths.map((path) => `--trace-path=${path}`),
+        ]
+        const strace = spawn('strace', ['--follow-forks', `--attach=${pid}`, ...filter], {
+          stdio: ['ignore', 'ignore', 'pipe'],
+        })
         t.onTestFinished(() => void strace.kill('SIGKILL'))
         const seen = new Set<string>()
-        strace.stderr.on('data', (data) => ['attached', 'INJECTED'].forEach((word) => String(data).includes(word) && seen.add(word)))
+        strace.stderr.on('data', (data) =>
+          ['attached', 'INJECTED'].forEach((word) => String(data).includes(word) && seen.add(word)),
+        )
         await until(() => seen.has('attached'))
         await work()
         await until(() => seen.has('INJECTED'))
@@ -149,7 +183,10 @@ describe('no error escapes', () => {
 })
 
 describe('nothing outlives the stop', () => {
-  /** Resolves with what still holds the event loop three seconds after the stop. What the cases below begin would last twice as long, or more. */
+  /**
+   * Resolves with what still holds the event loop three seconds after the stop. What the cases
+   * below begin would last twice as long, or more.
+   */
   async function leftovers({ node }: Inside): Promise<string[]> {
     await node.stop()
     process.channel!.unref()
@@ -161,21 +198,30 @@ describe('nothing outlives the stop', () => {
 
   test('of a node whose name server is silent, and the application looks up its own names meanwhile', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
-    giveFiles(t, host, { 'resolv.conf': 'nameserver 127.0.0.1\noptions timeout:30\n', hosts: '10.77.0.7 database.example\n' })
+    giveFiles(t, host, {
+      'resolv.conf': 'nameserver 127.0.0.1\noptions timeout:30\n',
+      hosts: '10.77.0.7 database.example\n',
+    })
     const server = await Server.start(t, { host })
     const address = await server.run(async ({ node }) => {
       const silent = process.getBuiltinModule('dgram').createSocket('udp4').bind(53).unref()
       node.usePeers(['a.example', 'b.example', 'c.example', 'd.example'])
       await new Promise((resolve) => silent.once('message', resolve))
       const late = new Promise((resolve) => setTimeout(resolve, 10_000, 'no answer').unref())
-      return Promise.race([process.getBuiltinModule('dns').promises.lookup('database.example'), late])
+      return Promise.race([
+        process.getBuiltinModule('dns').promises.lookup('database.example'),
+        late,
+      ])
     })
     expect(address).toEqual({ address: '10.77.0.7', family: 4 })
     expect(await server.run(leftovers)).toEqual([])
   })
 
   test('of a node with a silent peer, calls that wait for it, and handshakes that stand still', async (t) => {
-    const [server, frozen] = (await startAll(t, [{ heartbeatMs: 3000 }, { heartbeatMs: 3000 }])) as [Server, Server]
+    const [server, frozen] = (await startAll(t, [
+      { heartbeatMs: 3000 },
+      { heartbeatMs: 3000 },
+    ])) as [Server, Server]
     frozen.signal('SIGSTOP')
     await server.run(async ({ node }) => {
       const net = process.getBuiltinModule('net')
@@ -189,7 +235,8 @@ describe('nothing outlives the stop', () => {
         .on('error', () => {})
         .unref()
       await node.set('device_state', 'Custom:brief', 'INUSE', { ttlMs: 60_000 })
-      for (const call of [node.check(), node.settled(), node.roundTrips(), node.until(() => false)]) call.catch(() => {})
+      for (const call of [node.check(), node.settled(), node.roundTrips(), node.until(() => false)])
+        call.catch(() => {})
       await new Promise((resolve) => setTimeout(resolve, 100))
     })
     expect(await server.run(leftovers)).toEqual([])
@@ -198,8 +245,13 @@ describe('nothing outlives the stop', () => {
   test('of a node that probes the port of a server that has gone', async (t) => {
     if (!has('root', 'ip', 'nft')) t.skip()
     const [here, there] = new Lan(t, 2).hosts as [string, string]
-    const [server, other] = (await startAll(t, [{ host: here }, { host: there }])) as [Server, Server]
-    ip(`netns exec ${there} nft table inet t { chain c { type filter hook input priority 0 ; tcp flags syn drop ; } ; }`)
+    const [server, other] = (await startAll(t, [{ host: here }, { host: there }])) as [
+      Server,
+      Server,
+    ]
+    ip(
+      `netns exec ${there} nft table inet t { chain c { type filter hook input priority 0 ; tcp flags syn drop ; } ; }`,
+    )
     other.signal('SIGKILL')
     await server.until(({ node }) => node.members()[1]?.connected === false)
     expect(await server.run(leftovers)).toEqual([])
@@ -227,13 +279,30 @@ test('a peer is found by a name that needs the search domain', async (t) => {
   giveFiles(t, here, { 'resolv.conf': 'nameserver 10.77.0.2\nsearch office.example\n' })
   const other = await Server.start(t, { host: there })
   await other.run(() => {
-    const socket = process.getBuiltinModule('dgram').createSocket('udp4', (query, { port, address }) => {
-      const end = query.indexOf(0, 12) + 5
-      const isKnown = query.includes('\x04pbx2\x06office\x07example\0\0\x01')
-      const head = Buffer.from([query[0]!, query[1]!, 0x81, 0x80, 0, 1, 0, Number(isKnown), 0, 0, 0, 0])
-      const record = Buffer.from(isKnown ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 10, 77, 0, 2] : [])
-      socket.send([head, query.subarray(12, end), record], port, address)
-    })
+    const socket = process
+      .getBuiltinModule('dgram')
+      .createSocket('udp4', (query, { port, address }) => {
+        const end = query.indexOf(0, 12) + 5
+        const isKnown = query.includes('\x04pbx2\x06office\x07example\0\0\x01')
+        const head = Buffer.from([
+          query[0]!,
+          query[1]!,
+          0x81,
+          0x80,
+          0,
+          1,
+          0,
+          Number(isKnown),
+          0,
+          0,
+          0,
+          0,
+        ])
+        const record = Buffer.from(
+          isKnown ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 10, 77, 0, 2] : [],
+        )
+        socket.send([head, query.subarray(12, end), record], port, address)
+      })
     socket.bind(53)
   })
   const server = await Server.start(t, { host: here, peers: ['pbx2'] })
@@ -255,11 +324,14 @@ test('the reducer of the manual runs when it is bundled as the manual says, and 
   const [modules, recipe] = [join(cwd, 'node_modules'), example('library.md', 'npx esbuild')]
   mkdirSync(join(modules, 'lampfield'), { recursive: true })
   writeFileSync(join(modules, 'lampfield/index.ts'), `export * from '${root}/src/index.ts'`)
-  for (const name of ['classic-level', '.bin']) symlinkSync(join(root, 'node_modules', name), join(modules, name))
+  for (const name of ['classic-level', '.bin'])
+    symlinkSync(join(root, 'node_modules', name), join(modules, name))
   writeFileSync(join(cwd, 'app.ts'), example('library.md', 'entries.reduce'))
   const run = (build: string): { stdout: string; stderr: string } =>
     spawnSync('sh', ['-ec', `${build}\nnode app.mjs`], { cwd, encoding: 'utf8' })
   expect(run(recipe).stdout).toBe('0.5\n')
   const { stderr } = run(recipe.replace('--external:classic-level', ''))
-  expect(stderr).toMatch(/^LampfieldError: the package classic-level.* cannot be loaded .*--external:classic-level/m)
+  expect(stderr).toMatch(
+    /^LampfieldError: the package classic-level.* cannot be loaded .*--external:classic-level/m,
+  )
 })

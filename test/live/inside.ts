@@ -1,4 +1,7 @@
-/** A node in a process of its own, which runs the functions that a test sends: see `Server` in site.ts. */
+/**
+ * A node in a process of its own, which runs the functions that a test sends: see `Server` in
+ * site.ts.
+ */
 import { once } from 'node:events'
 import { setTimeout } from 'node:timers/promises'
 import { runInThisContext } from 'node:vm'
@@ -7,9 +10,16 @@ import { createNode, type Node, type NodeEvents, type NodeOptions } from '../../
 /** What such a function finds. */
 export interface Inside {
   readonly node: Node
-  readonly events: readonly { readonly at: number; readonly type: keyof NodeEvents; readonly detail: any }[]
+  readonly events: readonly {
+    readonly at: number
+    readonly type: keyof NodeEvents
+    readonly detail: any
+  }[]
   readonly warnings: readonly string[]
-  /** From now on it counts the work of each turn of the event loop, as lookups and writes in maps: every entry passes through some. */
+  /**
+   * From now on it counts the work of each turn of the event loop, as lookups and writes in maps:
+   * every entry passes through some.
+   */
   countWork(): void
   /** The work of the longest turn since the last call, and that of all. */
   takeWork(): { readonly longest: number; readonly total: number }
@@ -26,7 +36,10 @@ export interface Task {
 const [options] = (await once(process, 'message')) as [NodeOptions]
 const events: { at: number; type: keyof NodeEvents; detail: unknown }[] = []
 const warnings: string[] = []
-const node = createNode({ ...options, log: { error() {}, warn: (message) => void warnings.push(message), info() {}, debug() {} } })
+const node = createNode({
+  ...options,
+  log: { error() {}, warn: (message) => void warnings.push(message), info() {}, debug() {} },
+})
 for (const type of ['change', 'entry', 'member', 'alarm'] as const) {
   node.addEventListener(type, ({ detail }) => void events.push({ at: Date.now(), type, detail }))
 }
@@ -60,9 +73,13 @@ const inside: Inside = {
 }
 async function perform({ id, source, args, isCondition }: Task): Promise<void> {
   try {
-    const task = runInThisContext(`(${source})`) as (inside: Inside, ...args: readonly unknown[]) => unknown
+    const task = runInThisContext(`(${source})`) as (
+      inside: Inside,
+      ...args: readonly unknown[]
+    ) => unknown
     let result = await task(inside, ...args)
-    for (; isCondition && result !== true; result = await task(inside, ...args)) await setTimeout(20)
+    for (; isCondition && result !== true; result = await task(inside, ...args))
+      await setTimeout(20)
     process.send!({ id, result })
   } catch (error) {
     process.send!({ id, error: String(error) })

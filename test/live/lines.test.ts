@@ -1,4 +1,7 @@
-/** Real nodes at several sites, behind lines that are out, full, narrow or long. The tests wait most of the time, so they run side by side. */
+/**
+ * Real nodes at several sites, behind lines that are out, full, narrow or long. The tests wait most
+ * of the time, so they run side by side.
+ */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
@@ -16,33 +19,61 @@ const clusterKey = new Uint8Array(32).fill(1)
 const officeAddress = '10.77.0.1'
 
 /** A head office with one server, and a line for each of these options. */
-async function connect(t: TestContext, ...options: readonly LineOptions[]): Promise<{ host: string; lines: Line[] }> {
+async function connect(
+  t: TestContext,
+  ...options: readonly LineOptions[]
+): Promise<{ host: string; lines: Line[] }> {
   const { hosts } = new Lan(t, 2)
   const router = addRouter(hosts)
-  return { host: hosts[0]!, lines: await Promise.all(options.map((each) => Line.open(t, router, each))) }
+  return {
+    host: hosts[0]!,
+    lines: await Promise.all(options.map((each) => Line.open(t, router, each))),
+  }
 }
 
 /** Each server has a lamp with its name. */
-async function start(t: TestContext, host: string, name: string, options: ServerOptions = {}): Promise<Server> {
+async function start(
+  t: TestContext,
+  host: string,
+  name: string,
+  options: ServerOptions = {},
+): Promise<Server> {
   const peers = name === 'office' ? [] : [officeAddress]
-  const server = await Server.start(t, { host, name, peers, clusterKey, dataDirectory: join(directory, host), ...options })
+  const server = await Server.start(t, {
+    host,
+    name,
+    peers,
+    clusterKey,
+    dataDirectory: join(directory, host),
+    ...options,
+  })
   await server.run(({ node }) => node.set('device_state', node.name, 'INUSE'))
   return server
 }
 
 /** Resolves when all show the lamps of all, and know which servers are far. */
-async function startSites(t: TestContext, ...options: readonly LineOptions[]): Promise<{ host: string; lines: Line[]; servers: Server[] }> {
+async function startSites(
+  t: TestContext,
+  ...options: readonly LineOptions[]
+): Promise<{ host: string; lines: Line[]; servers: Server[] }> {
   const { host, lines } = await connect(t, ...options)
   const servers = [await start(t, host, 'office')]
-  for (const [index, line] of lines.entries()) servers.push(await start(t, line.host, `branch${index}`))
-  await Promise.all(servers.map((each) => each.until(({ node }, count) => node.list('device_state').length === count, servers.length)))
+  for (const [index, line] of lines.entries())
+    servers.push(await start(t, line.host, `branch${index}`))
+  await Promise.all(
+    servers.map((each) =>
+      each.until(({ node }, count) => node.list('device_state').length === count, servers.length),
+    ),
+  )
   await pass(4000)
   return { host, lines, servers }
 }
 
 const lostLamps = async (servers: readonly Server[]): Promise<string[]> => {
   const lost = ({ node, events }: Inside): string[] =>
-    events.flatMap(({ type, detail }) => (type === 'change' && detail.after === undefined ? `${node.name} lost ${detail.key}` : []))
+    events.flatMap(({ type, detail }) =>
+      type === 'change' && detail.after === undefined ? `${node.name} lost ${detail.key}` : [],
+    )
   return (await Promise.all(servers.map((each) => each.run(lost)))).flat()
 }
 
@@ -51,7 +82,8 @@ const restart = async ({ node }: Inside): Promise<void> => {
   await new Promise((resolve) => setTimeout(resolve, 1500))
   await node.start({ prepare: () => node.set('device_state', node.name, 'RINGING') })
 }
-const hasRestarted = ({ node }: Inside, name: string): boolean => node.get('device_state', name) === 'RINGING'
+const hasRestarted = ({ node }: Inside, name: string): boolean =>
+  node.get('device_state', name) === 'RINGING'
 const hasAlarm = async ({ node }: Inside, pattern: string): Promise<boolean> => {
   const { agreed, alarms } = await node.check()
   return !agreed && alarms.some((alarm) => new RegExp(pattern).test(alarm))
@@ -74,10 +106,13 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
       await pass(12_000)
     }
     t.expect(await lostLamps(servers)).toEqual([])
-    const distances = await servers[1]!.run(({ node }) => node.members().map(({ distance }) => distance))
+    const distances = await servers[1]!.run(({ node }) =>
+      node.members().map(({ distance }) => distance),
+    )
     t.expect(distances).toEqual(['near', 'far', 'far'])
     lines[0]!.isOut = true
-    for (const index of [0, 2]) await servers[index]!.until(({ node }) => node.get('device_state', 'branch0') === undefined)
+    for (const index of [0, 2])
+      await servers[index]!.until(({ node }) => node.get('device_state', 'branch0') === undefined)
   })
 
   test('no lamp changes in an outage of 5 s that is followed by 2 s of delay', async (t) => {
@@ -90,7 +125,11 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
   })
 
   test('no lamp changes while a backup fills 1 Mbit/s, and a node that restarts meanwhile connects', async (t) => {
-    const { host, lines, servers } = await startSites(t, { kbitPerSecond: 1000, bufferMs: 3000, nat: true })
+    const { host, lines, servers } = await startSites(t, {
+      kbitPerSecond: 1000,
+      bufferMs: 3000,
+      nat: true,
+    })
     await lines[0]!.backUp(t, host, officeAddress)
     await servers[0]!.until(({ node }) => node.members()[1]!.roundTripMs! > 2500)
     await servers[1]!.run(restart)
@@ -103,7 +142,9 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
   test('no lamp changes when the head office restarts and its branches are behind NAT, and it waits for them', async (t) => {
     const { servers } = await startSites(t, { nat: true }, { nat: true })
     await servers[0]!.run(restart)
-    const known = await servers[0]!.run(async ({ node }) => node.settled().then(() => node.list('device_state').length))
+    const known = await servers[0]!.run(async ({ node }) =>
+      node.settled().then(() => node.list('device_state').length),
+    )
     t.expect(known).toBe(3)
     await pass(16_000)
     t.expect(await lostLamps(servers)).toEqual([])
@@ -120,27 +161,37 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     t.expect(await lostLamps(servers)).toEqual([])
   })
 
-  test.for([256, 64])('5,000 devices reach a new site at %i kbit/s, once and compressed', async (kbitPerSecond, t) => {
-    const { hosts } = new Lan(t, 3)
-    const line = await Line.open(t, addRouter(hosts), { kbitPerSecond, bufferMs: 1000, nat: true })
-    const office = await start(t, hosts[0]!, 'office')
-    const second = await start(t, hosts[1]!, 'second')
-    await office.run(({ node }) => {
-      for (let number = 0; number < 5000; number += 1) void node.set('device_state', `PJSIP/${10_000 + number}`, 'NOT_INUSE')
-    })
-    const hasAll = ({ node }: Inside, count: number): boolean => node.list('device_state').length === count
-    await second.until(hasAll, 5002)
-    const branch = await start(t, line.host, 'branch', { peers: [officeAddress, '10.77.0.2'] })
-    await branch.until(hasAll, 5003)
-    await pass(3000)
-    // The entries have 300 kB, and some 35 kB when they are compressed.
-    t.expect(await branch.run(({ node }) => node.stats()['bytes_in'])).toBeLessThan(55_000)
-    t.expect(line.bytes.down).toBeLessThan(150_000)
-  })
+  test.for([256, 64])(
+    '5,000 devices reach a new site at %i kbit/s, once and compressed',
+    async (kbitPerSecond, t) => {
+      const { hosts } = new Lan(t, 3)
+      const line = await Line.open(t, addRouter(hosts), {
+        kbitPerSecond,
+        bufferMs: 1000,
+        nat: true,
+      })
+      const office = await start(t, hosts[0]!, 'office')
+      const second = await start(t, hosts[1]!, 'second')
+      await office.run(({ node }) => {
+        for (let number = 0; number < 5000; number += 1)
+          void node.set('device_state', `PJSIP/${10_000 + number}`, 'NOT_INUSE')
+      })
+      const hasAll = ({ node }: Inside, count: number): boolean =>
+        node.list('device_state').length === count
+      await second.until(hasAll, 5002)
+      const branch = await start(t, line.host, 'branch', { peers: [officeAddress, '10.77.0.2'] })
+      await branch.until(hasAll, 5003)
+      await pass(3000)
+      // The entries have 300 kB, and some 35 kB when they are compressed.
+      t.expect(await branch.run(({ node }) => node.stats()['bytes_in'])).toBeLessThan(55_000)
+      t.expect(line.bytes.down).toBeLessThan(150_000)
+    },
+  )
 
   test('a peer is found by its name although the first name server is dead', async (t) => {
     const { host, lines } = await connect(t, { nat: true })
-    // 10.77.0.1 answers each question for an IPv4 address with its own. The router, 10.77.0.2, answers none.
+    // 10.77.0.1 answers each question for an IPv4 address with its own. The router, 10.77.0.2,
+    // answers none.
     const answer = `(query) => {
       const end = query.indexOf(0, 12) + 5, isA = query.readUInt16BE(end - 4) === 1
       const head = Buffer.from([query[0], query[1], 0x81, 0x80, 0, 1, 0, Number(isA), 0, 0, 0, 0])
@@ -148,7 +199,11 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     }`
     const serve = `dgram.createSocket('udp4', function (query, { port, address }) { this.send((${answer})(query), port, address) })`
     await listen(t, host, `${serve}.bind(53, () => console.log('listening'))`)
-    await listen(t, host.replace(/1$/, '2'), `dgram.createSocket('udp4').bind(53, () => console.log('listening'))`)
+    await listen(
+      t,
+      host.replace(/1$/, '2'),
+      `dgram.createSocket('udp4').bind(53, () => console.log('listening'))`,
+    )
     await start(t, host, 'office')
     const branch = await start(t, lines[0]!.host, 'branch', { peers: [] })
     const file = join(directory, 'resolv.conf')
@@ -172,20 +227,32 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     const office = await start(t, host, 'office')
     // With extension numbers alone, the compressed states would be about one packet.
     await office.run(({ node }) => {
-      for (let number = 0; number < 500; number += 1) void node.set('device_state', `PJSIP/${crypto.randomUUID()}`, 'NOT_INUSE')
+      for (let number = 0; number < 500; number += 1)
+        void node.set('device_state', `PJSIP/${crypto.randomUUID()}`, 'NOT_INUSE')
     })
     const branch = await start(t, lines[0]!.host, 'branch')
     t.expect(await branch.run(async ({ node }) => (await node.check()).agreed)).toBe(false)
-    const state = ({ node, warnings }: Inside) => ({ warnings: warnings.length, members: node.members(), stats: node.stats() })
+    const state = ({ node, warnings }: Inside) => ({
+      warnings: warnings.length,
+      members: node.members(),
+      stats: node.stats(),
+    })
     await t.expect
-      .poll(async () => JSON.stringify(await branch.run(state)), { interval: 1000, timeout: 120_000 })
+      .poll(async () => JSON.stringify(await branch.run(state)), {
+        interval: 1000,
+        timeout: 120_000,
+      })
       .toMatch(/^{"warnings":[^0]/)
     // The alarm lasts, although the connection is replaced again and again.
     await pass(65_000)
-    t.expect(await branch.run(({ events }) => events.flatMap(({ type, detail }) => (type === 'alarm' ? detail.phase : [])))).toEqual([
-      'begun',
+    t.expect(
+      await branch.run(({ events }) =>
+        events.flatMap(({ type, detail }) => (type === 'alarm' ? detail.phase : [])),
+      ),
+    ).toEqual(['begun'])
+    t.expect(await branch.run(({ warnings }) => warnings)).toEqual([
+      t.expect.stringMatching(/10\.77\.0\.1.* MTU/),
     ])
-    t.expect(await branch.run(({ warnings }) => warnings)).toEqual([t.expect.stringMatching(/10\.77\.0\.1.* MTU/)])
     t.expect(await branch.run(hasAlarm, 'MTU')).toBe(true)
   })
 
@@ -198,16 +265,21 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     await branch.until(hasAlarm, 'MTU')
   })
 
-  test.for([[[]], [clusterKey]])('a port forward without a node behind it is named, and no key is blamed (%#)', async ([key], t) => {
-    const { host, lines } = await connect(t, {})
-    // As Docker's proxy and HAProxy do it.
-    const forward = `net.createServer((from) => {
+  test.for([[[]], [clusterKey]])(
+    'a port forward without a node behind it is named, and no key is blamed (%#)',
+    async ([key], t) => {
+      const { host, lines } = await connect(t, {})
+      // As Docker's proxy and HAProxy do it.
+      const forward = `net.createServer((from) => {
       const to = net.connect(4002, '127.0.0.1').on('error', () => from.destroy())
       from.on('error', () => {}).pipe(to).pipe(from)
     }).listen(4001, () => console.log('listening'))`
-    await listen(t, host, forward)
-    const branch = await start(t, lines[0]!.host, 'branch', { clusterKey: key })
-    await branch.until(hasAlarm, String.raw`10\.77\.0\.1 .*no node runs behind its port forward`)
-    t.expect(await branch.run(({ warnings }) => warnings.join())).not.toMatch(/another cluster key/)
-  })
+      await listen(t, host, forward)
+      const branch = await start(t, lines[0]!.host, 'branch', { clusterKey: key })
+      await branch.until(hasAlarm, String.raw`10\.77\.0\.1 .*no node runs behind its port forward`)
+      t.expect(await branch.run(({ warnings }) => warnings.join())).not.toMatch(
+        /another cluster key/,
+      )
+    },
+  )
 })

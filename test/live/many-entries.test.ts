@@ -13,14 +13,19 @@ async function setAll({ node }: Inside, count: number, state: string): Promise<v
 }
 
 const hasAll = ({ node }: Inside, count: number, state: string): boolean =>
-  node.channels()[0]!.keys === count && node.get('device_state', `PJSIP/phone-${count - 1}`) === state
+  node.channels()[0]!.keys === count &&
+  node.get('device_state', `PJSIP/phone-${count - 1}`) === state
 
 test('with 100,000 entries of one server, each server does its work in short turns of the event loop', async (t) => {
   const servers = await startAll(t, [{}, {}])
   const [author, copy] = servers as [Server, Server]
   const expectShortSteps = async (phase: string): Promise<void> => {
-    const work = await Promise.all(servers.map((server) => server.run((inside) => inside.takeWork())))
-    process.stderr.write(`${phase}: the longest turns did ${work.map(({ longest, total }) => `${longest} of ${total}`).join(', ')}\n`)
+    const work = await Promise.all(
+      servers.map((server) => server.run((inside) => inside.takeWork())),
+    )
+    process.stderr.write(
+      `${phase}: the longest turns did ${work.map(({ longest, total }) => `${longest} of ${total}`).join(', ')}\n`,
+    )
     expect(work.at(-1)!.total).toBeGreaterThan(count)
     // Each entry takes 19 operations or more, so no turn handles much more than a tenth of them.
     for (const { longest } of work) expect(longest).toBeLessThan(2 * count)

@@ -26,7 +26,10 @@ const problems: string[] = []
 
 beforeAll(async () => {
   execFileSync('npm', ['run', '--silent', 'build:page'], { cwd: root })
-  browser = await chromium.launch({ executablePath: '/usr/bin/chromium', args: ['--no-sandbox', '--disable-gpu'] })
+  browser = await chromium.launch({
+    executablePath: '/usr/bin/chromium',
+    args: ['--no-sandbox', '--disable-gpu'],
+  })
   alpha = await ServedNode.start('alpha', [], { asterisk: () => ({ problems }) })
   beta = await ServedNode.start('beta', [alpha])
 })
@@ -44,7 +47,13 @@ async function open(url: string, options: BrowserContextOptions = {}): Promise<P
 async function visit(page: Page, url: string): Promise<Page> {
   page.on('pageerror', ({ message }) => errors.push(message))
   // The browser reports a node that is away as an error of the network.
-  page.on('console', (message) => message.type() === 'error' && !message.text().includes('net::ERR') && errors.push(message.text()))
+  page.on(
+    'console',
+    (message) =>
+      message.type() === 'error' &&
+      !message.text().includes('net::ERR') &&
+      errors.push(message.text()),
+  )
   await page.goto(url)
   return page
 }
@@ -65,7 +74,11 @@ test('a lamp that is set on one page lights on the page of the other server, whi
   await beta.node.set('device_state', 'Custom:door', 'NOT_INUSE')
   await dialog.locator('#history li', { hasText: 'beta' }).waitFor()
   const history = await dialog.locator('#history li').allInnerTexts()
-  expect(history.map((line) => line.replace(/\s+/g, ' ').slice(9))).toEqual(['beta Not in use', 'alpha In use', 'alpha Ringing'])
+  expect(history.map((line) => line.replace(/\s+/g, ' ').slice(9))).toEqual([
+    'beta Not in use',
+    'alpha In use',
+    'alpha Ringing',
+  ])
   await beta.node.unset('device_state', 'Custom:door')
   await Promise.all([here.close(), there.close()])
 })
@@ -85,11 +98,18 @@ test('the page shows the expiry that its node reports, also a new one of an unch
   let expiresAt = Date.UTC(2031, 11, 24, 18)
   await beta.node.set('shared_db', 'visitor/1', 'lobby')
   const explanation = beta.node.explain('device_state', 'Custom:door')
-  vi.spyOn(beta.node, 'list').mockImplementation(() => [{ key: 'visitor/1', value: 'lobby', expiresAt }])
-  vi.spyOn(beta.node, 'explain').mockReturnValue({ ...explanation, entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })) })
+  vi.spyOn(beta.node, 'list').mockImplementation(() => [
+    { key: 'visitor/1', value: 'lobby', expiresAt },
+  ])
+  vi.spyOn(beta.node, 'explain').mockReturnValue({
+    ...explanation,
+    entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })),
+  })
   t.onTestFinished(() => void vi.restoreAllMocks())
   const page = await open(beta.url, { locale: 'en-US', timezoneId: 'UTC' })
-  await page.locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24 18:00:00' }).waitFor()
+  await page
+    .locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24 18:00:00' })
+    .waitFor()
   expiresAt += 60_000
   await page.locator('#values li', { hasText: 'expires Dec 24 18:01:00' }).waitFor()
   await page.locator(lamp('Custom:door')).click()
@@ -99,12 +119,17 @@ test('the page shows the expiry that its node reports, also a new one of an unch
 })
 
 test('people with a phone, a screen reader or a dark room can use it', async () => {
-  for (const options of [{}, { colorScheme: 'dark', viewport: { width: 390, height: 844 } }] as const) {
+  for (const options of [
+    {},
+    { colorScheme: 'dark', viewport: { width: 390, height: 844 } },
+  ] as const) {
     const page = await open(alpha.url, options)
     await page.locator(lamp('Custom:door')).waitFor()
     expect(await page.evaluate('document.documentElement.scrollWidth - innerWidth')).toBe(0)
     await page.evaluate(axe.source)
-    const { violations } = (await page.evaluate('axe.run()')) as { violations: { id: string; nodes: { html: string }[] }[] }
+    const { violations } = (await page.evaluate('axe.run()')) as {
+      violations: { id: string; nodes: { html: string }[] }[]
+    }
     expect(violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`)).toEqual([])
     await page.close()
   }
@@ -113,10 +138,13 @@ test('people with a phone, a screen reader or a dark room can use it', async () 
 test('ten tabs of one browser all stay live', async () => {
   const context = await browser.newContext()
   const tabs: Page[] = []
-  for (let number = 0; number < 10; number += 1) tabs.push(await visit(await context.newPage(), alpha.url))
+  for (let number = 0; number < 10; number += 1)
+    tabs.push(await visit(await context.newPage(), alpha.url))
   for (const state of ['ONHOLD', 'BUSY'] as const) {
     await beta.node.set('device_state', 'Custom:tabs', state)
-    await Promise.all(tabs.map((tab) => tab.locator(`${lamp('Custom:tabs')}[data-state=${state}]`).waitFor()))
+    await Promise.all(
+      tabs.map((tab) => tab.locator(`${lamp('Custom:tabs')}[data-state=${state}]`).waitFor()),
+    )
   }
   await beta.node.unset('device_state', 'Custom:tabs')
   await context.close()
@@ -124,7 +152,11 @@ test('ten tabs of one browser all stay live', async () => {
 
 test('among 20,000 devices one is found by search, by state and with the keyboard alone', async () => {
   for (let number = 0; number < deviceCount; number += 1)
-    void beta.node.set('device_state', `PJSIP/${10_000 + number}`, number % 100 === 0 ? 'BUSY' : 'NOT_INUSE')
+    void beta.node.set(
+      'device_state',
+      `PJSIP/${10_000 + number}`,
+      number % 100 === 0 ? 'BUSY' : 'NOT_INUSE',
+    )
   const page = await open(alpha.url)
   await page.locator('#total', { hasText: (deviceCount + 1).toLocaleString('en') }).waitFor()
   await page.getByRole('button', { name: /^Busy 200$/ }).click()
@@ -149,7 +181,11 @@ test('among 20,000 devices one is found by search, by state and with the keyboar
 })
 
 test('a silent Asterisk, a server that died and a lost connection are announced', async (t) => {
-  const gamma = await Server.start(t, { name: 'gamma', cluster: 'control-test', peers: alpha.node.addresses() })
+  const gamma = await Server.start(t, {
+    name: 'gamma',
+    cluster: 'control-test',
+    peers: alpha.node.addresses(),
+  })
   await gamma.run(async ({ node }) => {
     await node.set('device_state', 'PJSIP/gamma', 'INUSE')
     await node.set('device_state', 'Custom:door', 'BUSY')
@@ -159,7 +195,9 @@ test('a silent Asterisk, a server that died and a lost connection are announced'
   problems.push('Asterisk does not answer')
   await page.getByRole('alert').filter({ hasText: 'Asterisk does not answer' }).waitFor()
   await page.locator('#servers [data-status=alive]', { hasText: 'gamma' }).first().waitFor()
-  const link = page.locator('#servers li', { hasText: 'Asterisk does not answer' }).getByRole('link', { name: 'Page of gamma' })
+  const link = page
+    .locator('#servers li', { hasText: 'Asterisk does not answer' })
+    .getByRole('link', { name: 'Page of gamma' })
   expect(await link.getAttribute('href')).toBe('https://gamma.example/')
   await page.locator('#search').fill('Custom:door')
   await page.getByLabel('Group by').selectOption('Server')
@@ -175,7 +213,10 @@ test('a silent Asterisk, a server that died and a lost connection are announced'
   await page.getByRole('button', { name: 'Forget gamma' }).click()
   await page.getByRole('dialog').getByRole('button', { name: 'Forget gamma' }).click()
   await page.locator(lamp('PJSIP/gamma')).waitFor({ state: 'detached' })
-  await page.getByRole('alert').filter({ hasText: '1 server is unreachable' }).waitFor({ state: 'detached' })
+  await page
+    .getByRole('alert')
+    .filter({ hasText: '1 server is unreachable' })
+    .waitFor({ state: 'detached' })
   await page.locator('#search').fill('Custom:door')
   // The first server reports the same lamp.
   await expect.poll(() => servers.filter({ hasText: 'gamma' }).count(), { timeout: 10_000 }).toBe(0)
@@ -199,11 +240,19 @@ test('the page works behind a proxy that serves it under a path', async () => {
   const proxy = createServer((incoming, answer) => {
     const { method, headers, url = '' } = incoming
     // What Apache does by default.
-    const forwarded = { ...headers, host: new URL(alpha.url).host, 'x-forwarded-host': headers.host }
-    const outgoing = request(alpha.url + url.replace('/phones/', '/'), { method, headers: forwarded }, (response) => {
-      answer.writeHead(response.statusCode!, response.headers)
-      response.pipe(answer)
-    })
+    const forwarded = {
+      ...headers,
+      host: new URL(alpha.url).host,
+      'x-forwarded-host': headers.host,
+    }
+    const outgoing = request(
+      alpha.url + url.replace('/phones/', '/'),
+      { method, headers: forwarded },
+      (response) => {
+        answer.writeHead(response.statusCode!, response.headers)
+        response.pipe(answer)
+      },
+    )
     outgoing.on('error', () => answer.destroy())
     incoming.pipe(outgoing)
   }).listen(0, '127.0.0.1')
@@ -219,7 +268,9 @@ test('the page works behind a proxy that serves it under a path', async () => {
 
 test('people log in with the dialog of the browser, once, and again after the token was changed', async (t) => {
   if (!has('Xvfb', 'xdotool')) return t.skip()
-  const screen = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp'], { stdio: ['ignore', 'pipe', 'ignore'] })
+  const screen = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp'], {
+    stdio: ['ignore', 'pipe', 'ignore'],
+  })
   t.onTestFinished(() => void screen.kill())
   const [number] = (await once(screen.stdout, 'data')) as [Buffer]
   const env = { ...process.env, DISPLAY: `:${number.toString().trim()}` }
@@ -233,11 +284,18 @@ test('people log in with the dialog of the browser, once, and again after the to
   const tokenFile = join(alpha.directory, 'token')
   const useToken = async (token: string): Promise<void> => {
     writeFileSync(tokenFile, token, { mode: 0o600 })
-    await alpha.server.useHttp({ host: '127.0.0.1', port: Number(new URL(alpha.url).port), tokenFile })
+    await alpha.server.useHttp({
+      host: '127.0.0.1',
+      port: Number(new URL(alpha.url).port),
+      tokenFile,
+    })
   }
   // It reports the answer 401 while the browser shows the dialog.
   const askForPage = (): Promise<unknown> => page.goto(alpha.url).catch(() => {})
-  /** Types into the dialog. One that is still opening misses the first keys and leaves its cursor anywhere, so the next attempt needs a new one. */
+  /**
+   * Types into the dialog. One that is still opening misses the first keys and leaves its cursor
+   * anywhere, so the next attempt needs a new one.
+   */
   const logIn = (token: string): Promise<void> =>
     expect
       .poll(async () => {
@@ -252,17 +310,22 @@ test('people log in with the dialog of the browser, once, and again after the to
   await logIn('the-first-token-is-secret')
 
   await useToken('the-other-token-is-secret')
-  // The browser shows its dialog where `Basic` is offered. Just after a login it can still be fetching the icon.
+  // The browser shows its dialog where `Basic` is offered. Just after a login it can still be
+  // fetching the icon.
   const challenges: (string | undefined)[] = []
   page.on('response', (response) => {
-    if (response.status() === 401 && response.url().includes('/api/')) challenges.push(response.headers()['www-authenticate'])
+    if (response.status() === 401 && response.url().includes('/api/'))
+      challenges.push(response.headers()['www-authenticate'])
   })
   const again = page.getByRole('button', { name: 'Log in again' })
   await again.waitFor()
   await page.waitForTimeout(3000)
   // The page asks two questions at once, and then no more.
   expect(challenges.join(' ')).toMatch(/^Bearer( Bearer)?$/)
-  const [challenge] = await Promise.all([page.waitForResponse(`${alpha.url}/`), again.click({ noWaitAfter: true })])
+  const [challenge] = await Promise.all([
+    page.waitForResponse(`${alpha.url}/`),
+    again.click({ noWaitAfter: true }),
+  ])
   expect(challenge.headers()['www-authenticate']).toMatch(/^Basic /)
   await logIn('the-other-token-is-secret')
 

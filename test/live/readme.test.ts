@@ -10,7 +10,10 @@ const test = anyTest.runIf(has('root', 'unshare', 'ip', 'mount', 'curl'))
 /** Inside the package, so that examples can import it by its name. */
 const scratch = join(root, '.artifacts', 'readme')
 
-/** Runs a script as root of a machine of its own: only loopback, with a copy of /etc, and with an empty home, /tmp and /var/lib. */
+/**
+ * Runs a script as root of a machine of its own: only loopback, with a copy of /etc, and with an
+ * empty home, /tmp and /var/lib.
+ */
 function run(script: string): string {
   const prelude = `set -eu
 ip link set lo up
@@ -28,7 +31,17 @@ cd /mnt/lampfield
 `
   const { status, stdout, stderr } = spawnSync(
     'unshare',
-    ['--mount', '--net', '--pid', '--fork', '--kill-child', '--mount-proc', 'bash', '-c', prelude + script],
+    [
+      '--mount',
+      '--net',
+      '--pid',
+      '--fork',
+      '--kill-child',
+      '--mount-proc',
+      'bash',
+      '-c',
+      prelude + script,
+    ],
     { encoding: 'utf8', timeout: 290_000, killSignal: 'SIGKILL' },
   )
   expect({ status, output: status === 0 ? '' : stdout + stderr }).toEqual({ status: 0, output: '' })
@@ -43,7 +56,10 @@ beforeAll(() => {
 
 test('the first command runs a node, and the demo tells its story', () => {
   const [start, tests, demo, bench] = example('README.md', 'npm start').split('\n')
-  expect([start, tests]).toEqual([expect.stringMatching(/^npm ci && npm start /), expect.stringMatching(/^npm ci && npm test /)])
+  expect([start, tests]).toEqual([
+    expect.stringMatching(/^npm ci && npm start /),
+    expect.stringMatching(/^npm ci && npm test /),
+  ])
   // bench.test.ts runs it.
   expect(bench).toMatch(/^npm run bench /)
   const output = run(`npm start >/mnt/log 2>&1 &
@@ -55,7 +71,9 @@ ${demo}`)
   expect(output).not.toContain('INVALID')
   expect(output).toContain('8. pbx3 is connected again')
   // Closing its terminal must not leave its nodes behind.
-  expect(run('TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home')).toBe('')
+  expect(
+    run('TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home'),
+  ).toBe('')
 })
 
 test('two nodes on one machine converge as described', () => {
@@ -74,14 +92,18 @@ curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate`)
 })
 
 test('without the Debian package, the commands for a new server work', () => {
-  const commands = example('install.md', 'useradd').replace('npm install --global ./lampfield-*.tgz', 'true')
+  const commands = example('install.md', 'useradd').replace(
+    'npm install --global ./lampfield-*.tgz',
+    'true',
+  )
   const output = run(`${commands}
 lampfield asterisk config
 lampfield keygen /etc/lampfield/cluster.key
 sed -i 's/^;* *mode = .*/mode = bridge/; s/^;* *key_file = .*/key_file = \\/etc\\/lampfield\\/cluster.key/' /etc/lampfield/lampfield.conf
 lampfield config check
 cat /etc/systemd/system/lampfield.service`)
-  for (const text of ['enable --now lampfield', 'type=outbound-publish', 'ExecStart=']) expect(output).toContain(text)
+  for (const text of ['enable --now lampfield', 'type=outbound-publish', 'ExecStart='])
+    expect(output).toContain(text)
 })
 
 test('the commands for a wrong lamp and for monitoring work', () => {
@@ -95,7 +117,9 @@ ${example('troubleshooting.md', 'lampfield explain')}
 ${example('troubleshooting.md', 'lampfield check')}
 ${example('monitoring.md', 'lampfield check')}
 lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield/token`)
-  expect(output).toMatch(/PJSIP\/100 is RINGING[^]*lyon .* RINGING[^]*all agree[^]*all agree\nRINGING\n$/)
+  expect(output).toMatch(
+    /PJSIP\/100 is RINGING[^]*lyon .* RINGING[^]*all agree[^]*all agree\nRINGING\n$/,
+  )
 })
 
 test('the shortest program counts its processes', () => {

@@ -1,4 +1,7 @@
-/** `npm run screenshot [FILE]` renews the picture in README: the page of one of three daemons on loopback, with the lamps of an office. */
+/**
+ * `npm run screenshot [FILE]` renews the picture in README: the page of one of three daemons on
+ * loopback, with the lamps of an office.
+ */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -31,11 +34,27 @@ try {
   await cli(['keygen', key])
   const clients: ControlClient[] = []
   for (const name of ['pbx1', 'pbx2', 'pbx3']) {
-    const joining = clients.length === 0 ? ['--http', '127.0.0.1:0'] : ['--peer', (await clients[0]!.node()).addresses[0]!]
-    nodes.push(await startNode(join(directory, name), ['--name', name, '--cluster', 'office', '--key-file', key, ...joining]))
+    const joining =
+      clients.length === 0
+        ? ['--http', '127.0.0.1:0']
+        : ['--peer', (await clients[0]!.node()).addresses[0]!]
+    nodes.push(
+      await startNode(join(directory, name), [
+        '--name',
+        name,
+        '--cluster',
+        'office',
+        '--key-file',
+        key,
+        ...joining,
+      ]),
+    )
     clients.push(new ControlClient(join(directory, name)))
   }
-  await until(async () => (await cli(['check', '--others', '2', '--data-dir', join(directory, 'pbx1')])).code === 0)
+  await until(
+    async () =>
+      (await cli(['check', '--others', '2', '--data-dir', join(directory, 'pbx1')])).code === 0,
+  )
   await clients[0]!.setDeviceState('Custom:night', 'NOT_INUSE')
   for (let number = 101; number <= 136; number += 1)
     await clients[number % 3]!.setDeviceState(`PJSIP/${number}`, calls[number] ?? 'NOT_INUSE')
@@ -46,7 +65,9 @@ try {
   await page.locator('.lamp[data-device="Custom:door"]').waitFor()
   await until(async () => (await page.locator('.map line').count()) === 3)
   await page.screenshot({ path })
-  process.stdout.write(`${path} shows ${await page.getByRole('img', { name: /servers alive/ }).getAttribute('aria-label')}\n`)
+  process.stdout.write(
+    `${path} shows ${await page.getByRole('img', { name: /servers alive/ }).getAttribute('aria-label')}\n`,
+  )
 } finally {
   await Promise.all([browser.close(), ...nodes.map((node) => node.stop())])
   rmSync(directory, { recursive: true, force: true })

@@ -1,4 +1,7 @@
-/** Servers are upgraded one by one, so the program of an earlier release and that of today share a cluster for days. */
+/**
+ * Servers are upgraded one by one, so the program of an earlier release and that of today share a
+ * cluster for days.
+ */
 import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { join } from 'node:path'
@@ -39,8 +42,18 @@ class Host {
   /** Resolves when the node answers. */
   async start(program: string): Promise<void> {
     const command = ['netns', 'exec', this.host, process.execPath, program, 'start']
-    const flags = ['--data-dir', this.client.dataDirectory, '--name', this.host, '--log-level', 'error', ...this.flags]
-    const started = (this.#process = spawn('ip', [...command, ...flags], { stdio: ['ignore', 'inherit', 'inherit'] }))
+    const flags = [
+      '--data-dir',
+      this.client.dataDirectory,
+      '--name',
+      this.host,
+      '--log-level',
+      'error',
+      ...this.flags,
+    ]
+    const started = (this.#process = spawn('ip', [...command, ...flags], {
+      stdio: ['ignore', 'inherit', 'inherit'],
+    }))
     this.test.onTestFinished(() => void started.kill('SIGKILL'))
     await until(async () => {
       expect(started.exitCode, 'the program runs').toBe(null)
@@ -70,34 +83,43 @@ test.for([
   ['a server of today joins the release 0.4', today, release04],
   ['the release 0.5 joins a server of today', release05, today],
   ['a server of today joins the release 0.5', today, release05],
-] as const)('%s: each has the states of the other, and sees its death', { timeout: 120_000 }, async ([, joining, waiting], t) => {
-  const { hosts } = new Lan(t, 2)
-  const key = join(directory, `${hosts[0]}.key`)
-  await cli(['keygen', key])
-  const [a, b] = hosts.map((host) => new Host(t, host, ['--key-file', key])) as [Host, Host]
-  await a.start(waiting)
-  // It asks for what was set before it came.
-  for (let number = 0; number < 50; number += 1) await a.client.setDeviceState(`PJSIP/${number}`, 'INUSE')
-  await a.client.setMailbox('100@default', { newMessages: 1, oldMessages: 0 })
-  await b.start(joining)
-  await b.shows('PJSIP/0', 'INUSE')
-  await b.shows('PJSIP/49', 'INUSE')
-  await until(async () => (await b.client.mailbox('100@default'))?.new_messages === 1)
-  await b.client.setDeviceState('PJSIP/0', 'RINGING')
-  await a.shows('PJSIP/0', 'RINGINUSE')
-  for (const { client } of [a, b]) {
-    expect(await client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
-    const { members } = await client.roundTrips(3)
-    expect(members.map(({ changeMs }) => changeMs.length)).toEqual([3])
-  }
+] as const)(
+  '%s: each has the states of the other, and sees its death',
+  { timeout: 120_000 },
+  async ([, joining, waiting], t) => {
+    const { hosts } = new Lan(t, 2)
+    const key = join(directory, `${hosts[0]}.key`)
+    await cli(['keygen', key])
+    const [a, b] = hosts.map((host) => new Host(t, host, ['--key-file', key])) as [Host, Host]
+    await a.start(waiting)
+    // It asks for what was set before it came.
+    for (let number = 0; number < 50; number += 1)
+      await a.client.setDeviceState(`PJSIP/${number}`, 'INUSE')
+    await a.client.setMailbox('100@default', { newMessages: 1, oldMessages: 0 })
+    await b.start(joining)
+    await b.shows('PJSIP/0', 'INUSE')
+    await b.shows('PJSIP/49', 'INUSE')
+    await until(async () => (await b.client.mailbox('100@default'))?.new_messages === 1)
+    await b.client.setDeviceState('PJSIP/0', 'RINGING')
+    await a.shows('PJSIP/0', 'RINGINUSE')
+    for (const { client } of [a, b]) {
+      expect(await client.check()).toMatchObject({
+        agreed: true,
+        members: [{ verdict: 'agrees' }],
+        alarms: [],
+      })
+      const { members } = await client.roundTrips(3)
+      expect(members.map(({ changeMs }) => changeMs.length)).toEqual([3])
+    }
 
-  await a.stop('SIGKILL')
-  await b.shows('PJSIP/49', 'INVALID')
-  await a.start(waiting)
-  await a.shows('PJSIP/0', 'RINGING')
-  await b.stop('SIGKILL')
-  await a.shows('PJSIP/0', 'INVALID')
-})
+    await a.stop('SIGKILL')
+    await b.shows('PJSIP/49', 'INVALID')
+    await a.start(waiting)
+    await a.shows('PJSIP/0', 'RINGING')
+    await b.stop('SIGKILL')
+    await a.shows('PJSIP/0', 'INVALID')
+  },
+)
 
 /** How long the lamps of some hosts differed at a stretch from what their programs had set. */
 class Comparison {
@@ -126,7 +148,9 @@ class Comparison {
       for (const [lamp, state] of expected) {
         const key = `${host} ${lamp}`
         const isRight =
-          shown === undefined || shown.some((each) => each.name === lamp && each.state === state) || this.lamps.get(lamp) !== state
+          shown === undefined ||
+          shown.some((each) => each.name === lamp && each.state === state) ||
+          this.lamps.get(lamp) !== state
         if (isRight) this.#wrongSince.delete(key)
         else {
           const since = this.#wrongSince.get(key) ?? now
@@ -152,7 +176,8 @@ test.for([
     for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
     const hosts = lan.hosts.map((host) => new Host(t, host))
     const hasOthers = async ({ client }: Host): Promise<boolean> =>
-      (await client.members()).filter(({ status, complete }) => status === 'alive' && complete).length === 2
+      (await client.members()).filter(({ status, complete }) => status === 'alive' && complete)
+        .length === 2
     await Promise.all(hosts.map((host) => host.start(release)))
     for (const host of hosts) await until(() => hasOthers(host))
     const comparison = new Comparison(hosts)
@@ -160,7 +185,10 @@ test.for([
     // One program on each host changes a lamp. While the node is being replaced, it tries again.
     const programs = hosts.map(async ({ client }, index) => {
       for (let turn = 0; !isOver; turn += 1) {
-        const [lamp, state] = [`Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE'] as const
+        const [lamp, state] = [
+          `Custom:lamp${index}`,
+          turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE',
+        ] as const
         const isSet = await client.setDeviceState(lamp, state).then(
           () => true,
           () => false,
@@ -190,29 +218,47 @@ test.for([
     expect(comparison.longestMs).toBeLessThan(restartMs)
     for (const { client } of hosts) {
       expect(await client.check()).toMatchObject({ agreed: true, members: [{}, {}] })
-      expect((await client.members()).map((member) => member.version)).toEqual([version, version, version])
+      expect((await client.members()).map((member) => member.version)).toEqual([
+        version,
+        version,
+        version,
+      ])
     }
   },
 )
 
-test.for(['0348c29', 'c085828'])('a node of %s is not disturbed by shared texts, and passes them on', async (revision, t) => {
-  const lan = new Lan(t, 3)
-  const [first, second, between] = lan.hosts as [string, string, string]
-  lan.separate([first, second])
-  const [a, b] = [first, second].map((host) => new Host(t, host, ['--peer', '10.77.0.3:4001'])) as [Host, Host]
-  const old = new Host(t, between, ['--listen', '10.77.0.3:4001'])
-  await old.start(await bundleRevision(revision))
-  await Promise.all([a.start(today), b.start(today)])
-  await a.client.putValue('desk/104', '5001')
-  await a.client.setDeviceState('Custom:job', 'INUSE', 600_000)
-  await until(async () => (await b.client.value('desk/104'))?.value === '5001')
-  await b.client.deleteValue('desk/104')
-  await until(async () => (await a.client.value('desk/104')) === undefined)
-  await old.shows('Custom:job', 'INUSE')
-  // An earlier release passes on values in a sync, but signs of life only by gossip, so they can arrive a heartbeat later.
-  for (const { client } of [a, b]) await until(async () => (await client.members()).filter(({ status }) => status === 'alive').length === 2)
-  expect(await old.client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }, { verdict: 'agrees' }], alarms: [] })
-})
+test.for(['0348c29', 'c085828'])(
+  'a node of %s is not disturbed by shared texts, and passes them on',
+  async (revision, t) => {
+    const lan = new Lan(t, 3)
+    const [first, second, between] = lan.hosts as [string, string, string]
+    lan.separate([first, second])
+    const [a, b] = [first, second].map(
+      (host) => new Host(t, host, ['--peer', '10.77.0.3:4001']),
+    ) as [Host, Host]
+    const old = new Host(t, between, ['--listen', '10.77.0.3:4001'])
+    await old.start(await bundleRevision(revision))
+    await Promise.all([a.start(today), b.start(today)])
+    await a.client.putValue('desk/104', '5001')
+    await a.client.setDeviceState('Custom:job', 'INUSE', 600_000)
+    await until(async () => (await b.client.value('desk/104'))?.value === '5001')
+    await b.client.deleteValue('desk/104')
+    await until(async () => (await a.client.value('desk/104')) === undefined)
+    await old.shows('Custom:job', 'INUSE')
+    // An earlier release passes on values in a sync, but signs of life only by gossip, so they can
+    // arrive a heartbeat later.
+    for (const { client } of [a, b])
+      await until(
+        async () =>
+          (await client.members()).filter(({ status }) => status === 'alive').length === 2,
+      )
+    expect(await old.client.check()).toMatchObject({
+      agreed: true,
+      members: [{ verdict: 'agrees' }, { verdict: 'agrees' }],
+      alarms: [],
+    })
+  },
+)
 
 test.for([
   ['0.4', release04],
@@ -224,7 +270,9 @@ test.for([
     const bothShow = async (...keys: readonly string[]): Promise<void> => {
       for (const { client } of [old, upgraded]) {
         await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)
-        await expect.poll(() => client.check()).toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
+        await expect
+          .poll(() => client.check())
+          .toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
       }
     }
     await Promise.all([old.start(release), upgraded.start(today)])
@@ -244,24 +292,36 @@ test.for([
   },
 )
 
-test.for(['0348c29', 'c085828', 'a9c76c5', '999e915'])('a node of %s keeps no key that was withdrawn in a burst', async (revision) => {
-  const earlier = (await import(await bundleRevision(revision, 'index'))) as typeof import('../../src/index.ts')
-  for (let seed = 1; seed <= 10; seed += 1) {
-    const cluster = new VirtualCluster({ seed })
-    const [{ node: writer } = expect.unreachable()] = await cluster.add(1)
-    const network = new VirtualNetwork(cluster.hub, 'earlier')
-    const clock = network.clock({ clockOffsetMs: 0, workMs: 0 })
-    const reader = earlier.createNode({ name: 'earlier', entityId: entityIdOf(2), clock, network: () => network })
-    await cluster.letRun(reader.start())
-    await cluster.pass(3000)
-    for (let burst = 0; burst < 25; burst += 1) {
-      for (let change = 0; change < 300; change += 1) {
-        const [device, chance] = [`PJSIP/${Math.floor(cluster.random() * 500)}`, cluster.random()]
-        if (chance < 0.2) void writer.unset('device_state', device)
-        else void writer.set('device_state', device, chance < 0.6 ? 'INUSE' : 'NOT_INUSE')
+test.for(['0348c29', 'c085828', 'a9c76c5', '999e915'])(
+  'a node of %s keeps no key that was withdrawn in a burst',
+  async (revision) => {
+    const earlier = (await import(
+      await bundleRevision(revision, 'index')
+    )) as typeof import('../../src/index.ts')
+    for (let seed = 1; seed <= 10; seed += 1) {
+      const cluster = new VirtualCluster({ seed })
+      const [{ node: writer } = expect.unreachable()] = await cluster.add(1)
+      const network = new VirtualNetwork(cluster.hub, 'earlier')
+      const clock = network.clock({ clockOffsetMs: 0, workMs: 0 })
+      const reader = earlier.createNode({
+        name: 'earlier',
+        entityId: entityIdOf(2),
+        clock,
+        network: () => network,
+      })
+      await cluster.letRun(reader.start())
+      await cluster.pass(3000)
+      for (let burst = 0; burst < 25; burst += 1) {
+        for (let change = 0; change < 300; change += 1) {
+          const [device, chance] = [`PJSIP/${Math.floor(cluster.random() * 500)}`, cluster.random()]
+          if (chance < 0.2) void writer.unset('device_state', device)
+          else void writer.set('device_state', device, chance < 0.6 ? 'INUSE' : 'NOT_INUSE')
+        }
+        await cluster.pass(50)
+        expect(reader.list('device_state'), `seed ${seed}, burst ${burst}`).toEqual(
+          writer.list('device_state'),
+        )
       }
-      await cluster.pass(50)
-      expect(reader.list('device_state'), `seed ${seed}, burst ${burst}`).toEqual(writer.list('device_state'))
     }
-  }
-})
+  },
+)

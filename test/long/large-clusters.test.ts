@@ -7,7 +7,8 @@ test.for([100, 200] as const)(
   async (count) => {
     const cluster = await expectDropWithLittleTraffic(count)
     const [silent, first, ...others] = cluster.servers
-    const areAll = (state: string | undefined): boolean => others.every(({ node }) => node.get('device_state', 'PJSIP/bob') === state)
+    const areAll = (state: string | undefined): boolean =>
+      others.every(({ node }) => node.get('device_state', 'PJSIP/bob') === state)
     void first!.node.set('device_state', 'PJSIP/bob', 'INUSE')
     expect(await cluster.until(() => areAll('INUSE'), 2000, 10)).toBeDefined()
     expect(await cluster.letRun(first!.node.forget(silent!.name))).toBe(true)

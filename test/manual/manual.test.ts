@@ -1,4 +1,7 @@
-/** What holds for every page: links lead somewhere, commands and settings exist, and each example has a test. */
+/**
+ * What holds for every page: links lead somewhere, commands and settings exist, and each example
+ * has a test.
+ */
 import { execFileSync } from 'node:child_process'
 import { existsSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -11,7 +14,10 @@ import { blocksOf, example, filesIn, pathOf, read, root } from './pages.ts'
 const directory = makeDirectory()
 const manual = filesIn('src/manual', '.md')
 const written = ['README.md', ...manual.filter((path) => !path.includes('/reference/'))]
-const documents = ['README.md', ...['src', 'test', 'bench'].flatMap((folder) => filesIn(folder, '.md'))]
+const documents = [
+  'README.md',
+  ...['src', 'test', 'bench'].flatMap((folder) => filesIn(folder, '.md')),
+]
 const proseOf = (path: string): string => read(path).replaceAll(/```[^]*?```/g, '')
 
 /** As GitHub makes them from headings. */
@@ -28,17 +34,28 @@ const linksOf = (path: string): { link: string; target: string; anchor: string |
     ...proseOf(path)
       .replaceAll(/`[^`]*`/g, '')
       .matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]+))?\)/g),
-  ].map(([link, file, anchor]) => ({ link: `${path}: ${link}`, target: file === '' ? path : join(dirname(path), file!), anchor }))
+  ].map(([link, file, anchor]) => ({
+    link: `${path}: ${link}`,
+    target: file === '' ? path : join(dirname(path), file!),
+    anchor,
+  }))
 
 test('every link leads to a file and a heading', () => {
   const broken = documents
     .flatMap(linksOf)
-    .filter(({ target, anchor }) => !existsSync(join(root, target)) || (anchor !== undefined && !anchorsOf(target).includes(anchor)))
+    .filter(
+      ({ target, anchor }) =>
+        !existsSync(join(root, target)) ||
+        (anchor !== undefined && !anchorsOf(target).includes(anchor)),
+    )
   expect(broken.map(({ link }) => link)).toEqual([])
 })
 
 test('the npm package has every file that its pages link to', () => {
-  const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], { cwd: root, encoding: 'utf8' })
+  const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
+    cwd: root,
+    encoding: 'utf8',
+  })
   const [{ files }] = Object.values(JSON.parse(listing)) as [{ files: { path: string }[] }]
   const packed = files.map(({ path }) => path)
   const links = documents.filter((path) => packed.includes(path)).flatMap(linksOf)
@@ -58,14 +75,25 @@ test('lines have at most 120 characters, tables aside', () => {
 
 test('every command and flag that a page names exists', () => {
   const unknown = written.flatMap((path) => {
-    const spans = [...proseOf(path).matchAll(/`(lampfield\s[^`]+)`/g)].map(([, span]) => span!.replaceAll(/\s+/g, ' '))
+    const spans = [...proseOf(path).matchAll(/`(lampfield\s[^`]+)`/g)].map(([, span]) =>
+      span!.replaceAll(/\s+/g, ' '),
+    )
     const scripts = blocksOf(path).filter(({ language }) => language === 'sh')
-    const lines = scripts.flatMap(({ text }) => text.match(/(?<=^|npx |[&|] )lampfield [^\n#&|>]+/gm) ?? [])
+    const lines = scripts.flatMap(
+      ({ text }) => text.match(/(?<=^|npx |[&|] )lampfield [^\n#&|>]+/gm) ?? [],
+    )
     return [...spans, ...lines].filter((line) => {
-      const command = commands.find(({ usage }) => `${line} `.startsWith(`lampfield ${usage.replace(/ [<[].*/, '')} `))
-      const known = ['--help', '--version', ...Object.keys({ ...commonFlags, ...command?.options }).map((flag) => flag.split(' ')[0])]
+      const command = commands.find(({ usage }) =>
+        `${line} `.startsWith(`lampfield ${usage.replace(/ [<[].*/, '')} `),
+      )
+      const known = [
+        '--help',
+        '--version',
+        ...Object.keys({ ...commonFlags, ...command?.options }).map((flag) => flag.split(' ')[0]),
+      ]
       return (
-        (command === undefined && !line.startsWith('lampfield -')) || line.match(/(?<= )--[\w-]+/g)?.some((flag) => !known.includes(flag))
+        (command === undefined && !line.startsWith('lampfield -')) ||
+        line.match(/(?<= )--[\w-]+/g)?.some((flag) => !known.includes(flag))
       )
     })
   })
@@ -87,7 +115,9 @@ test('every example of lampfield.conf is accepted', () => {
 })
 
 test('every other example is taken by a test, unless it is output', () => {
-  const calls = filesIn('test', '.ts').flatMap((path) => [...read(path).matchAll(/\bexample\(\s*'([^']+)',\s*'([^']+)',?\s*\)/g)])
+  const calls = filesIn('test', '.ts').flatMap((path) => [
+    ...read(path).matchAll(/\bexample\(\s*'([^']+)',\s*'([^']+)',?\s*\)/g),
+  ])
   const taken = calls.map(([, page, words]) => `${pathOf(page!)}\n${example(page!, words!)}`)
   const blocks = written.flatMap((path) =>
     blocksOf(path)
@@ -104,7 +134,8 @@ test('the presence program is the one that runs on three servers in live/example
 test('the alert rules are accepted by Prometheus, name metrics that exist, and fire', (t) => {
   if (!has('promtool')) return t.skip()
   const rules = example('monitoring.md', 'alert:')
-  for (const name of rules.match(/lampfield_\w+/g)!) expect(read('src/manual/reference/metrics.md')).toContain(`\`${name}\``)
+  for (const name of rules.match(/lampfield_\w+/g)!)
+    expect(read('src/manual/reference/metrics.md')).toContain(`\`${name}\``)
   const series = Object.entries({
     'up{job="lampfield",instance="down"}': 0,
     'up{job="lampfield",instance="well"}': 1,
@@ -116,12 +147,24 @@ test('the alert rules are accepted by Prometheus, name metrics that exist, and f
     'lampfield_asterisk_problems{instance="refused"}': 1,
     'lampfield_alarms{instance="well"}': 0,
   })
-  const firing = ['down', 'missing', 'alone', 'refused'].map((instance) => ({ labels: `{instance="${instance}"}`, value: 1 }))
+  const firing = ['down', 'missing', 'alone', 'refused'].map((instance) => ({
+    labels: `{instance="${instance}"}`,
+    value: 1,
+  }))
   const check = {
     input_series: series.map(([name, value]) => ({ series: name, values: `${value}+0x10` })),
-    promql_expr_test: [{ expr: 'count by (instance) (ALERTS{alertstate="firing"})', eval_time: '8m', exp_samples: firing }],
+    promql_expr_test: [
+      {
+        expr: 'count by (instance) (ALERTS{alertstate="firing"})',
+        eval_time: '8m',
+        exp_samples: firing,
+      },
+    ],
   }
   writeFileSync(join(directory, 'rules.yml'), rules)
-  writeFileSync(join(directory, 'test.yml'), JSON.stringify({ rule_files: ['rules.yml'], tests: [{ interval: '1m', ...check }] }))
+  writeFileSync(
+    join(directory, 'test.yml'),
+    JSON.stringify({ rule_files: ['rules.yml'], tests: [{ interval: '1m', ...check }] }),
+  )
   execFileSync('promtool', ['test', 'rules', 'test.yml'], { cwd: directory, stdio: 'pipe' })
 })

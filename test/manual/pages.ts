@@ -1,4 +1,7 @@
-/** The Markdown files of this repository, and the examples in them, for the tests that run these examples. */
+/**
+ * The Markdown files of this repository, and the examples in them, for the tests that run these
+ * examples.
+ */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
@@ -13,19 +16,23 @@ export const filesIn = (folder: string, ending: string): string[] =>
 export const read = (path: string): string => readFileSync(join(root, path), 'utf8')
 
 /** `README.md`, or a page of the manual such as `install.md`. */
-export const pathOf = (page: string): string => (page === 'README.md' ? page : join('src/manual', page))
+export const pathOf = (page: string): string =>
+  page === 'README.md' ? page : join('src/manual', page)
 
 /** The fenced blocks of a file, without the indentation of a list. */
 export function blocksOf(path: string): { language: string; text: string }[] {
-  return [...read(path).matchAll(/^( *)```(\w*)\n([^]*?)^\1```/gm)].map(([, indent, language, text]) => ({
-    language: language!,
-    text: text!.replaceAll(new RegExp(`^${indent}`, 'gm'), ''),
-  }))
+  return [...read(path).matchAll(/^( *)```(\w*)\n([^]*?)^\1```/gm)].map(
+    ([, indent, language, text]) => ({
+      language: language!,
+      text: text!.replaceAll(new RegExp(`^${indent}`, 'gm'), ''),
+    }),
+  )
 }
 
 /**
- * The first block of a page that contains these words. Write both arguments as plain strings in single quotation marks: `manual.test.ts` looks
- * for such calls, and fails for a block that no test takes.
+ * The first block of a page that contains these words. Write both arguments as plain strings in
+ * single quotation marks: `manual.test.ts` looks for such calls, and fails for a block that no test
+ * takes.
  */
 export function example(page: string, words: string): string {
   const found = blocksOf(pathOf(page)).find(({ text }) => text.includes(words))

@@ -1,4 +1,7 @@
-/** The pages in src/manual/reference say what the program and the library have. `npm run manual` writes them. */
+/**
+ * The pages in src/manual/reference say what the program and the library have. `npm run manual`
+ * writes them.
+ */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -10,7 +13,9 @@ import { commandsPage, httpPage, libraryPage, metricsPage, settingsPage } from '
 
 const directory = makeDirectory()
 const expectPage = (name: string, text: string): Promise<void> =>
-  expect(text, 'this page is out of date: run "npm run manual"').toMatchFileSnapshot(join(root, 'src/manual/reference', name))
+  expect(text, 'this page is out of date: run "npm run manual"').toMatchFileSnapshot(
+    join(root, 'src/manual/reference', name),
+  )
 
 test('the reference of commands is up to date', () => expectPage('commands.md', commandsPage()))
 
@@ -21,8 +26,16 @@ test('the reference of the library is up to date', () => expectPage('library.md'
 test('the references of routes and metrics are up to date', async (t) => {
   // The bridge has metrics of its own. Its Asterisk need not exist.
   const config = join(directory, 'lampfield.conf')
-  writeFileSync(config, `[asterisk]\nmode = bridge\nsip_listen = ${await freePort()}\nasterisk = ${await freePort()}\n`)
-  const node = await startNode(join(directory, 'data'), ['--config', config, '--http', '127.0.0.1:0'])
+  writeFileSync(
+    config,
+    `[asterisk]\nmode = bridge\nsip_listen = ${await freePort()}\nasterisk = ${await freePort()}\n`,
+  )
+  const node = await startNode(join(directory, 'data'), [
+    '--config',
+    config,
+    '--http',
+    '127.0.0.1:0',
+  ])
   t.onTestFinished(async () => void (await node.stop('SIGKILL')))
   await until(() => node.log().includes('the page is at'))
   const [url] = /http:\/\/[\d.:]+/.exec(node.log())!

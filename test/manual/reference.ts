@@ -1,4 +1,7 @@
-/** Makes the reference pages of the manual from the tables of the program and the types of the library. */
+/**
+ * Makes the reference pages of the manual from the tables of the program and the types of the
+ * library.
+ */
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
 import { rows } from '../../src/cli/configuration.ts'
@@ -14,11 +17,15 @@ const wrap = (text: string, first = '', indent = ' '.repeat(first.length)): stri
     .replaceAll(/\s+/g, ' ')
     .trim()
     // A line that begins with one of these signs would be a list, a quotation or a table.
-    .replaceAll(new RegExp(`(.{1,${120 - indent.length}})(?: (?![-+*>|#])|$)`, 'g'), `$1\n${indent}`)
+    .replaceAll(
+      new RegExp(`(.{1,${120 - indent.length}})(?: (?![-+*>|#])|$)`, 'g'),
+      `$1\n${indent}`,
+    )
     .trimEnd()
 
 /** Text of a help, in which no sign is markup. */
-const plain = (text = ''): string => text.replaceAll(/`[^`]*`|[*<]/g, (found) => (found.length > 1 ? found : `\\${found}`))
+const plain = (text = ''): string =>
+  text.replaceAll(/`[^`]*`|[*<]/g, (found) => (found.length > 1 ? found : `\\${found}`))
 const code = (text: string): string => (text.includes('`') ? `\`\` ${text} \`\`` : `\`${text}\``)
 
 const table = (head: string[], body: string[][]): string =>
@@ -44,7 +51,9 @@ export function commandsPage(): string {
       `## ${code(usage)}`,
       wrap(plain(help)),
       flagTable(options),
-      examples.length === 0 ? '' : ['```sh', ...examples.map((example) => `lampfield ${example}`), '```'].join('\n'),
+      examples.length === 0
+        ? ''
+        : ['```sh', ...examples.map((example) => `lampfield ${example}`), '```'].join('\n'),
     ]),
   )
 }
@@ -79,7 +88,8 @@ export function httpPage({ paths }: any): string {
       plain(summary),
       parameters
         .map(({ name, description, schema }: any) => {
-          const usual = schema.default === undefined ? '' : ` (default ${code(String(schema.default))})`
+          const usual =
+            schema.default === undefined ? '' : ` (default ${code(String(schema.default))})`
           return `${code(name)}${usual}${description === undefined ? '' : `: ${plain(description)}`}`
         })
         .join('<br>'),
@@ -96,14 +106,20 @@ export function httpPage({ paths }: any): string {
 
 export function metricsPage(exposition: string): string {
   // Totals also have the names of earlier releases, without `_total`.
-  const metrics = [...exposition.matchAll(/^# HELP (lampfield_\w+) (?!The same as lampfield_)(.*)\n# TYPE \w+ (\w+)/gm)]
+  const metrics = [
+    ...exposition.matchAll(
+      /^# HELP (lampfield_\w+) (?!The same as lampfield_)(.*)\n# TYPE \w+ (\w+)/gm,
+    ),
+  ]
   return page(
     'Metrics',
     wrap(`\`/metrics\` has these for Prometheus, and the usual \`process_\` and \`nodejs_\` ones. Those of another server have the labels \`member\`
       and \`entity\`. Those of Asterisk exist while the bridge is on. [Monitoring](../monitoring.md#prometheus) has rules for alerts.`),
     table(
       ['metric', 'type', 'meaning'],
-      metrics.map(([, name, help, type]) => [code(name!), type!, plain(help)]).sort((a, b) => (a[0]! < b[0]! ? -1 : 1)),
+      metrics
+        .map(([, name, help, type]) => [code(name!), type!, plain(help)])
+        .sort((a, b) => (a[0]! < b[0]! ? -1 : 1)),
     ),
   )
 }
@@ -112,16 +128,19 @@ export function libraryPage(): string {
   return page(
     'Reference of the library',
     'All that the package exports. [The library](../library.md) shows how to begin.',
-    ...Object.entries({ lampfield: 'src/index.ts', 'lampfield/testing': 'src/testing.ts' }).flatMap(([name, path]) => [
-      `## ${code(name)}`,
-      ...exportsOf(path).filter(isCallable).flatMap(describe),
-    ]),
+    ...Object.entries({ lampfield: 'src/index.ts', 'lampfield/testing': 'src/testing.ts' }).flatMap(
+      ([name, path]) => [
+        `## ${code(name)}`,
+        ...exportsOf(path).filter(isCallable).flatMap(describe),
+      ],
+    ),
   )
 }
 
 type Declaration = ts.NamedDeclaration & { readonly name: ts.Identifier }
 
-const parse = (path: string): ts.SourceFile => ts.createSourceFile(path, read(path), ts.ScriptTarget.Latest, true)
+const parse = (path: string): ts.SourceFile =>
+  ts.createSourceFile(path, read(path), ts.ScriptTarget.Latest, true)
 
 /** The declarations that a file exports, from its own text and from other files. */
 function exportsOf(path: string): Declaration[] {
@@ -129,26 +148,44 @@ function exportsOf(path: string): Declaration[] {
     if (ts.isExportDeclaration(statement) && statement.moduleSpecifier !== undefined) {
       const { moduleSpecifier, exportClause } = statement
       const all = exportsOf(join(dirname(path), (moduleSpecifier as ts.StringLiteral).text))
-      const names = (exportClause as ts.NamedExports | undefined)?.elements.map(({ name }) => name.text)
+      const names = (exportClause as ts.NamedExports | undefined)?.elements.map(
+        ({ name }) => name.text,
+      )
       return names?.flatMap((wanted) => all.filter(({ name }) => name.text === wanted)) ?? all
     }
     if (!hasModifier(statement, ts.SyntaxKind.ExportKeyword)) return []
-    return (ts.isVariableStatement(statement) ? statement.declarationList.declarations : [statement]) as readonly ts.Node[] as Declaration[]
+    return (ts.isVariableStatement(statement)
+      ? statement.declarationList.declarations
+      : [statement]) as readonly ts.Node[] as Declaration[]
   })
 }
 
 const hasModifier = (node: ts.Node, kind: ts.SyntaxKind): boolean =>
-  ts.canHaveModifiers(node) && ts.getModifiers(node)?.some((modifier) => modifier.kind === kind) === true
+  ts.canHaveModifiers(node) &&
+  ts.getModifiers(node)?.some((modifier) => modifier.kind === kind) === true
 
 /** False for the implementation behind overloads. */
-const isCallable = (node: ts.NamedDeclaration, index: number, all: readonly ts.NamedDeclaration[]): boolean =>
-  !((ts.isFunctionDeclaration(node) || ts.isMethodDeclaration(node)) && node.body !== undefined && isOverload(node, index, all))
+const isCallable = (
+  node: ts.NamedDeclaration,
+  index: number,
+  all: readonly ts.NamedDeclaration[],
+): boolean =>
+  !(
+    (ts.isFunctionDeclaration(node) || ts.isMethodDeclaration(node)) &&
+    node.body !== undefined &&
+    isOverload(node, index, all)
+  )
 
-const isOverload = ({ name }: ts.NamedDeclaration, index: number, all: readonly ts.NamedDeclaration[]): boolean =>
-  name?.getText() === all[index - 1]?.name?.getText()
+const isOverload = (
+  { name }: ts.NamedDeclaration,
+  index: number,
+  all: readonly ts.NamedDeclaration[],
+): boolean => name?.getText() === all[index - 1]?.name?.getText()
 
 const isPublic = (member: ts.NamedDeclaration): boolean =>
-  ![ts.SyntaxKind.PrivateKeyword, ts.SyntaxKind.ProtectedKeyword].some((kind) => hasModifier(member, kind)) &&
+  ![ts.SyntaxKind.PrivateKeyword, ts.SyntaxKind.ProtectedKeyword].some((kind) =>
+    hasModifier(member, kind),
+  ) &&
   member.name?.getText().startsWith('#') !== true &&
   !ts.getJSDocTags(member).some(({ tagName }) => tagName.text === 'internal')
 
@@ -157,20 +194,33 @@ function describe(declaration: Declaration, index: number, all: readonly Declara
   if (!ts.isClassDeclaration(declaration) && !ts.isInterfaceDeclaration(declaration))
     return [title, wrap(code(signatureOf(declaration))), wrap(commentOf(declaration))]
   const members = [...declaration.members].filter(isCallable).filter(isPublic)
-  const head = declaration.getSourceFile().text.slice(declaration.getStart(), declaration.members.pos - 1)
+  const head = declaration
+    .getSourceFile()
+    .text.slice(declaration.getStart(), declaration.members.pos - 1)
   return [
     title,
     wrap(code(tidy(head))),
     wrap(commentOf(declaration)),
-    members.map((member) => wrap(`${code(signatureOf(member))} ${commentOf(member)}`, '- ')).join('\n'),
+    members
+      .map((member) => wrap(`${code(signatureOf(member))} ${commentOf(member)}`, '- '))
+      .join('\n'),
   ]
 }
 
 /** A declaration without its body. A constant without a type keeps its value. */
 function signatureOf(node: ts.Node): string {
-  const { body, initializer, type } = node as { body?: ts.Node; initializer?: ts.Node; type?: ts.Node }
-  const arrow = initializer !== undefined && ts.isArrowFunction(initializer) ? initializer.equalsGreaterThanToken : undefined
-  const end = (body ?? arrow)?.getStart() ?? (initializer !== undefined && type !== undefined ? type.end : node.end)
+  const { body, initializer, type } = node as {
+    body?: ts.Node
+    initializer?: ts.Node
+    type?: ts.Node
+  }
+  const arrow =
+    initializer !== undefined && ts.isArrowFunction(initializer)
+      ? initializer.equalsGreaterThanToken
+      : undefined
+  const end =
+    (body ?? arrow)?.getStart() ??
+    (initializer !== undefined && type !== undefined ? type.end : node.end)
   return tidy(
     node
       .getSourceFile()
@@ -187,4 +237,5 @@ const tidy = (source: string): string =>
     .replaceAll(/(?<=\() |,? (?=\))/g, '')
     .trim()
 
-const commentOf = (node: ts.Node): string => plain(ts.getTextOfJSDocComment(ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.comment))
+const commentOf = (node: ts.Node): string =>
+  plain(ts.getTextOfJSDocComment(ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.comment))

@@ -1,14 +1,23 @@
 /** The merge of lasting values, against a model that forgets nothing. A failure names its seed. */
 import { entityIdOf, seededRandom } from 'lampfield/testing'
 import { expect, test } from 'vitest'
-import { digitsOf, fanOut, Registers, versionOf, type Delta, type Version } from '../../src/model/registers.ts'
+import {
+  digitsOf,
+  fanOut,
+  Registers,
+  versionOf,
+  type Delta,
+  type Version,
+} from '../../src/model/registers.ts'
 
 const keys = ['a', 'b', 'c', 'd']
 type Write = readonly [key: string, version: Version]
 
 /** What `to` lacks of `from`, as a sync finds it. */
 function deltaOf(from: Registers, to = new Registers()): Delta {
-  const groups = Array.from({ length: fanOut }, (_, group) => group).filter((group) => from.groups[group] !== to.groups[group])
+  const groups = Array.from({ length: fanOut }, (_, group) => group).filter(
+    (group) => from.groups[group] !== to.groups[group],
+  )
   return from.delta(new Map(groups.map((group) => [group, to.bucketSums(group)])), from.mark)
 }
 
@@ -18,12 +27,21 @@ function merge(to: Registers, { versions, ranges }: Delta): Registers {
   return to
 }
 
-const join = (...states: readonly Registers[]): Registers => states.reduce((all, each) => merge(all, deltaOf(each, all)), new Registers())
-const textsOf = (versions: readonly Version[]): string[] => versions.map(({ time, value }) => `${time} ${String(value)}`).sort()
+const join = (...states: readonly Registers[]): Registers =>
+  states.reduce((all, each) => merge(all, deltaOf(each, all)), new Registers())
+const textsOf = (versions: readonly Version[]): string[] =>
+  versions.map(({ time, value }) => `${time} ${String(value)}`).sort()
 const valuesOf = (state: Registers): string[][] => keys.map((key) => textsOf(state.get(key)))
-const contentOf = (state: Registers): unknown => [valuesOf(state), deltaOf(state).ranges.map(String).sort(), state.sum]
+const contentOf = (state: Registers): unknown => [
+  valuesOf(state),
+  deltaOf(state).ranges.map(String).sort(),
+  state.sum,
+]
 
-/** The model: of all writes ever heard of, the different values with the highest time. A deletion loses a tie. */
+/**
+ * The model: of all writes ever heard of, the different values with the highest time. A deletion
+ * loses a tie.
+ */
 function newestOf(heard: ReadonlySet<Write>, key: string): string[] {
   const all = [...heard].flatMap(([written, version]) => (written === key ? version : []))
   const last = all.filter(({ time }) => time === Math.max(...all.map((each) => each.time)))
@@ -49,16 +67,24 @@ function history(seed: number, { forgets = false, hasOldNodes = false } = {}) {
   }
   const replicas = [1, 2, 3].map((number) => start(number, 0))
   for (let step = 1; step <= 60; step += 1) {
-    const [index, other, key, action] = [Math.floor(3 * random()), pick(replicas), pick(keys), random()]
+    const [index, other, key, action] = [
+      Math.floor(3 * random()),
+      pick(replicas),
+      pick(keys),
+      random(),
+    ]
     const replica = replicas[index]!
     const { state, heard, lost } = replica
-    const before = [state, ...(action >= 0.6 && action < 0.9 ? [other.state] : [])].flatMap((each) =>
-      keys.flatMap((name) => each.get(name)),
+    const before = [state, ...(action >= 0.6 && action < 0.9 ? [other.state] : [])].flatMap(
+      (each) => keys.flatMap((name) => each.get(name)),
     )
     if (action < 0.6) {
       const value = pick([null, null, 'x', 'y', `v${step}`])
       const time = Math.max(state.horizon + 1, Math.floor(step / 4 + 6 * random()))
-      const stamp = hasOldNodes && random() < 0.3 ? [] : [replica.writer, value === null ? 0 : (replica.serial += 1)]
+      const stamp =
+        hasOldNodes && random() < 0.3
+          ? []
+          : [replica.writer, value === null ? 0 : (replica.serial += 1)]
       const version = versionOf(key, replica.entity, [value, time, ...stamp], () => ({ at: 0 }))
       heard.add([key, version])
       before.push(version)
@@ -70,18 +96,22 @@ function history(seed: number, { forgets = false, hasOldNodes = false } = {}) {
     } else if (action < 0.93) replicas[index] = start(index + 1, step)
     else if (forgets) merge(state, { versions: [], ranges: state.surplus(new Map(), pick([0, 1])) })
     const held = keys.flatMap((name) => state.get(name))
-    for (const version of before) if (version.value !== null && !held.includes(version)) lost.add(version)
+    for (const version of before)
+      if (version.value !== null && !held.includes(version)) lost.add(version)
   }
   return replicas
 }
 
 const seeds = Array.from({ length: 300 }, (_, index) => index + 1)
 
-test.for([false, true])('each replica has what a model has that forgets nothing (with earlier releases: %s)', (hasOldNodes) => {
-  for (const seed of seeds)
-    for (const { state, heard } of history(seed, { hasOldNodes }))
-      expect(valuesOf(state), `seed ${seed}`).toEqual(keys.map((key) => newestOf(heard, key)))
-})
+test.for([false, true])(
+  'each replica has what a model has that forgets nothing (with earlier releases: %s)',
+  (hasOldNodes) => {
+    for (const seed of seeds)
+      for (const { state, heard } of history(seed, { hasOldNodes }))
+        expect(valuesOf(state), `seed ${seed}`).toEqual(keys.map((key) => newestOf(heard, key)))
+  },
+)
 
 test('the merge is commutative, idempotent and associative', () => {
   for (const seed of seeds) {
@@ -111,8 +141,11 @@ test('invariants 12 and 13: with forgotten deletions it differs only by older wr
     }
     // In any order, two rounds of syncs make all replicas equal.
     const states = replicas.map(({ state }) => state)
-    expect(contentOf(join(states[0]!, states[1]!)), `seed ${seed}`).toEqual(contentOf(join(states[1]!, states[0]!)))
-    for (let round = 0; round < 2; round += 1) for (const to of states) for (const from of states) merge(to, deltaOf(from, to))
+    expect(contentOf(join(states[0]!, states[1]!)), `seed ${seed}`).toEqual(
+      contentOf(join(states[1]!, states[0]!)),
+    )
+    for (let round = 0; round < 2; round += 1)
+      for (const to of states) for (const from of states) merge(to, deltaOf(from, to))
     expect(states.map(contentOf), `seed ${seed}`).toEqual(states.map(() => contentOf(states[0]!)))
   }
   expect(differences).toBeGreaterThan(0)

@@ -24,16 +24,27 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
   let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
 
   const shows = async (device: string, state: string, servers = [a, b, c]): Promise<boolean> =>
-    (await Promise.all(servers.map((server) => server.device(device)))).every((each) => each === state)
-  const show = (device: string, state: string, servers?: PbxServer[]): Promise<void> => until(() => shows(device, state, servers))
-  const agree = (): Promise<void> => until(async () => (await a.run('lampfield check --others 2 || true')).includes('all agree'))
+    (await Promise.all(servers.map((server) => server.device(device)))).every(
+      (each) => each === state,
+    )
+  const show = (device: string, state: string, servers?: PbxServer[]): Promise<void> =>
+    until(() => shows(device, state, servers))
+  const agree = (): Promise<void> =>
+    until(async () => (await a.run('lampfield check --others 2 || true')).includes('all agree'))
 
   /** The agents that a call to a queue of a server rings. */
   const ringing = async ({ manager }: PbxServer, queue: string): Promise<string[]> => {
     const from = manager.events.length
     const called = (): string[] =>
-      manager.events.slice(from).flatMap((event) => (event['Event'] === 'AgentCalled' ? [event['MemberName']!] : []))
-    await manager.action('Originate', { Channel: 'Local/caller@callers', Application: 'Queue', Data: queue, Async: 'true' })
+      manager.events
+        .slice(from)
+        .flatMap((event) => (event['Event'] === 'AgentCalled' ? [event['MemberName']!] : []))
+    await manager.action('Originate', {
+      Channel: 'Local/caller@callers',
+      Application: 'Queue',
+      Data: queue,
+      Async: 'true',
+    })
     await until(() => called().length > 0)
     await pass(500)
     await manager.command('channel request hangup all')
@@ -41,8 +52,13 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
   }
 
   beforeAll(async () => {
-    ;[a, b, c] = (await startPbxServers(life, [plain, plain, plain])) as [PbxServer, PbxServer, PbxServer]
-    for (const server of [a, b, c]) expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
+    ;[a, b, c] = (await startPbxServers(life, [plain, plain, plain])) as [
+      PbxServer,
+      PbxServer,
+      PbxServer,
+    ]
+    for (const server of [a, b, c])
+      expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
     await agree()
   })
 
@@ -51,7 +67,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     await show('Custom:lamp', 'INUSE')
     await b.console('devstate change Custom:lamp RINGING')
     await show('Custom:lamp', 'RINGINUSE')
-    expect(await c.manager.action('ExtensionState', { Exten: 'lamp', Context: 'default' })).toMatchObject({ StatusText: 'InUse&Ringing' })
+    expect(
+      await c.manager.action('ExtensionState', { Exten: 'lamp', Context: 'default' }),
+    ).toMatchObject({ StatusText: 'InUse&Ringing' })
   })
 
   test('a queue leaves an agent alone who talks on another server, and rings her when that server is gone', async () => {
@@ -119,7 +137,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     // The first restart shows how long it takes.
     await restart()
     await show('Custom:restart', 'INUSE')
-    const changes = await Promise.all([a, b, c].map(({ manager }) => manager.watch('Custom:restart', 'INUSE')))
+    const changes = await Promise.all(
+      [a, b, c].map(({ manager }) => manager.watch('Custom:restart', 'INUSE')),
+    )
     await restart()
     // After 5 s a node withdraws from its Asterisk what it has not heard again.
     await pass(6000)
@@ -136,17 +156,25 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
   })
 
   test('without an entity ID Asterisk refuses, and the node names the remedy', async () => {
-    await c.run("sed -i 's/^.options..*/&\\nentityid = 00:00:00:00:00:00/' /etc/asterisk/asterisk.conf")
+    await c.run(
+      "sed -i 's/^.options..*/&\\nentityid = 00:00:00:00:00:00/' /etc/asterisk/asterisk.conf",
+    )
     await c.killAsterisk()
     await c.startAsterisk()
-    await until(async () => (await c.run('lampfield asterisk status || true')).includes('entityid ='))
+    await until(async () =>
+      (await c.run('lampfield asterisk status || true')).includes('entityid ='),
+    )
   })
 
   test('--undo withdraws the mailboxes of this server, and leaves those of a voicemail server that is dead', async () => {
-    const messages = (mailbox: number): Promise<string> => c.run(`lampfield mwi get ${mailbox} || true`)
+    const messages = (mailbox: number): Promise<string> =>
+      c.run(`lampfield mwi get ${mailbox} || true`)
     await a.run(notifyMailbox(2, 0))
     await b.run('lampfield mwi set 300 1 0')
-    await until(async () => (await messages(100)).includes('2 new') && (await messages(300)).includes('1 new'))
+    await until(
+      async () =>
+        (await messages(100)).includes('2 new') && (await messages(300)).includes('1 new'),
+    )
     await a.run('kill -9 $(cat /run/lampfield.pid)')
     await until(async () => (await b.run('lampfield members')).includes('dead'))
     expect(await b.run('lampfield asterisk setup --undo')).toContain('not connected any more')

@@ -1,4 +1,7 @@
-/** What an engine for containers does, imitated with namespaces: a network with a name server, and a new system for each container. */
+/**
+ * What an engine for containers does, imitated with namespaces: a network with a name server, and a
+ * new system for each container.
+ */
 import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
@@ -9,7 +12,10 @@ import { ip, Lan, type Lifetime } from '../lan.ts'
 import { read, root } from '../manual/pages.ts'
 import { startPbxServers, type Kind, type PbxServer } from './server.ts'
 
-/** Answers from a file with the addresses of each name. Kubernetes knows a name only with the search domain, and Docker also without. */
+/**
+ * Answers from a file with the addresses of each name. Kubernetes knows a name only with the search
+ * domain, and Docker also without.
+ */
 const nameServer = `const packet = require('dns-packet')
 const socket = dgram.createSocket('udp4').on('message', (data, { address, port }) => {
   const { id, questions } = packet.decode(data)
@@ -53,10 +59,14 @@ export class ContainerNetwork {
     const [host, ...others] = new Lan(life, 1 + room).hosts
     this.#free = others
     this.#publish()
-    const server = spawn('ip', ['netns', 'exec', host!, process.execPath, '-e', nameServer, this.#file, engine], {
-      cwd: root,
-      stdio: 'inherit',
-    })
+    const server = spawn(
+      'ip',
+      ['netns', 'exec', host!, process.execPath, '-e', nameServer, this.#file, engine],
+      {
+        cwd: root,
+        stdio: 'inherit',
+      },
+    )
     life.onTestFinished(() => {
       server.kill('SIGKILL')
       rmSync(join(this.#file, '..'), { recursive: true })
@@ -68,10 +78,17 @@ export class ContainerNetwork {
     const [host, number] = [this.#free.shift()!, (this.#count += 1)]
     const address = `10.77.0.${10 + (number % 240)}`
     ip(`-n ${host} address flush dev eth0`)
-    ip(`-n ${host} link set eth0 address 06:${randomBytes(5).toString('hex').match(/../g)!.join(':')}`)
+    ip(
+      `-n ${host} link set eth0 address 06:${randomBytes(5).toString('hex').match(/../g)!.join(':')}`,
+    )
     ip(`-n ${host} address add ${address}/24 dev eth0`)
     const ends: (() => void | Promise<void>)[] = []
-    const [system] = await startPbxServers({ onTestFinished: (end) => void ends.push(end) }, [kind], [host], false)
+    const [system] = await startPbxServers(
+      { onTestFinished: (end) => void ends.push(end) },
+      [kind],
+      [host],
+      false,
+    )
     await system!.run(
       `hostname ${name}-${number}; rm -f /etc/resolv.conf; printf 'nameserver 10.77.0.1\\nsearch svc.test\\n' >/etc/resolv.conf`,
     )
@@ -98,16 +115,31 @@ export class ContainerNetwork {
 }
 
 const imageEnv: Record<string, string> = Object.fromEntries(
-  [...read('src/packaging/Dockerfile').matchAll(/^ENV (\w+)=(.*)/gm)].map(([, name, value]) => [name, value]),
+  [...read('src/packaging/Dockerfile').matchAll(/^ENV (\w+)=(.*)/gm)].map(([, name, value]) => [
+    name,
+    value,
+  ]),
 )
 /** The first number that Debian gives to the user of a package. */
 export const imageUser = { uid: 100, gid: 101 }
 
-/** Starts the program of a container. `exec` runs a command as the same user, with the same variables. */
-export function startProcess({ system }: Container, { args, env, user = imageUser, group = user.gid }: Process) {
-  const variables = Object.entries({ ...imageEnv, ...env }).map(([name, value]) => `'${name}=${value}'`)
+/**
+ * Starts the program of a container. `exec` runs a command as the same user, with the same
+ * variables.
+ */
+export function startProcess(
+  { system }: Container,
+  { args, env, user = imageUser, group = user.gid }: Process,
+) {
+  const variables = Object.entries({ ...imageEnv, ...env }).map(
+    ([name, value]) => `'${name}=${value}'`,
+  )
   const lampfield = `setpriv --reuid ${user.uid} --regid ${user.gid} --groups ${group} env ${variables.join(' ')} lampfield`
-  const child = system.spawn(['sh', '-c', `echo $$ >/run/pid; exec ${lampfield} ${args.join(' ')} 2>&1`])
+  const child = system.spawn([
+    'sh',
+    '-c',
+    `echo $$ >/run/pid; exec ${lampfield} ${args.join(' ')} 2>&1`,
+  ])
   let log = ''
   child.stdout!.on('data', (part) => (log += part))
   const exit = once(child, 'exit')

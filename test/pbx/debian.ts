@@ -1,7 +1,15 @@
 /** New Debian systems without Node.js, which systemd runs in namespaces. */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { accessSync, constants, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  renameSync,
+  rmSync,
+} from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -11,7 +19,10 @@ import { until } from '../wait.ts'
 
 const execute = promisify(execFile)
 
-/** Enters a control group of this name. Two systems in one group would end the processes of each other. */
+/**
+ * Enters a control group of this name. Two systems in one group would end the processes of each
+ * other.
+ */
 const enterGroup = `set -e
 mount -t cgroup2 cgroup2 /mnt
 mkdir "/mnt/$1"
@@ -45,16 +56,33 @@ export class DebianSystem {
   }
 
   static async start(t: TestContext, root: string, host: string): Promise<DebianSystem> {
-    const namespaces = ['--mount', '--pid', '--uts', '--ipc', '--fork', '--kill-child', 'sh', '-c', enterGroup, 'sh', host]
+    const namespaces = [
+      '--mount',
+      '--pid',
+      '--uts',
+      '--ipc',
+      '--fork',
+      '--kill-child',
+      'sh',
+      '-c',
+      enterGroup,
+      'sh',
+      host,
+    ]
     const system = ['unshare', '--cgroup', 'sh', '-c', boot, 'sh', root]
-    const outside = spawn('ip', ['netns', 'exec', host, 'unshare', ...namespaces, ...system], { stdio: 'inherit' })
+    const outside = spawn('ip', ['netns', 'exec', host, 'unshare', ...namespaces, ...system], {
+      stdio: 'inherit',
+    })
     t.onTestFinished(async () => {
       outside.kill('SIGKILL')
       await once(outside, 'exit')
       await execute('unshare', ['--mount', 'sh', '-c', removeGroup, 'sh', host])
     })
     let pid = ''
-    await until(async () => (pid = await readFile(`/proc/${outside.pid}/task/${outside.pid}/children`, 'utf8')) !== '')
+    await until(
+      async () =>
+        (pid = await readFile(`/proc/${outside.pid}/task/${outside.pid}/children`, 'utf8')) !== '',
+    )
     const debian = new DebianSystem(pid.trim())
     await until(() => debian.shows('systemctl is-system-running', 'running'))
     return debian
@@ -73,9 +101,15 @@ export class DebianSystem {
     )
   }
 
-  /** Starts a shell command that runs until the system ends. Returns a function for its output so far. */
+  /**
+   * Starts a shell command that runs until the system ends. Returns a function for its output so
+   * far.
+   */
   spawn(command: string): () => string {
-    const child = spawn('nsenter', [...this.#enter, command], { stdio: ['ignore', 'pipe', 'inherit'], env })
+    const child = spawn('nsenter', [...this.#enter, command], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+      env,
+    })
     let output = ''
     child.stdout.setEncoding('utf8').on('data', (part: string) => (output += part))
     return () => output
@@ -83,7 +117,9 @@ export class DebianSystem {
 }
 
 /** Unpacked systems are kept here between runs, because this takes minutes. */
-const cache = process.env['LAMPFIELD_TEST_CACHE'] ?? join(isWritable('/var/cache') ? '/var/cache' : tmpdir(), 'lampfield-test')
+const cache =
+  process.env['LAMPFIELD_TEST_CACHE'] ??
+  join(isWritable('/var/cache') ? '/var/cache' : tmpdir(), 'lampfield-test')
 
 function isWritable(directory: string): boolean {
   try {
@@ -95,9 +131,13 @@ function isWritable(directory: string): boolean {
 }
 
 const withSystemd = (packages: readonly string[]): string[] => ['adduser', 'systemd', ...packages]
-const rootOf = (suite: string, packages: readonly string[]): string => join(cache, [suite, ...withSystemd(packages)].join('+'))
+const rootOf = (suite: string, packages: readonly string[]): string =>
+  join(cache, [suite, ...withSystemd(packages)].join('+'))
 
-/** The directory of a new Debian with systemd and these packages. It is never changed, so all tests share it. */
+/**
+ * The directory of a new Debian with systemd and these packages. It is never changed, so all tests
+ * share it.
+ */
 export async function newDebian(suite: string, packages: readonly string[] = []): Promise<string> {
   const [all, root] = [withSystemd(packages), rootOf(suite, packages)]
   if (existsSync(root)) return root
@@ -106,7 +146,14 @@ export async function newDebian(suite: string, packages: readonly string[] = [])
   process.stderr.write(`unpacking Debian ${suite} into ${root}, once\n`)
   const small = ['locale', 'man'].map((name) => `--dpkgopt=path-exclude=/usr/share/${name}/*`)
   try {
-    await execute('mmdebstrap', ['--variant=minbase', `--include=${all.join()}`, '--dpkgopt=force-unsafe-io', ...small, suite, part])
+    await execute('mmdebstrap', [
+      '--variant=minbase',
+      `--include=${all.join()}`,
+      '--dpkgopt=force-unsafe-io',
+      ...small,
+      suite,
+      part,
+    ])
     renameSync(part, root)
   } finally {
     rmSync(part, { recursive: true, force: true })
@@ -118,4 +165,5 @@ const ofPbx = ['asterisk', 'iproute2']
 export const debianWithAsterisk = (suite: string): Promise<string> => newDebian(suite, ofPbx)
 
 /** Whether servers with Asterisk can start without a download. */
-export const hasAsterisk = (suite: string): boolean => existsSync(process.env['ASTERISK_ROOT'] ?? rootOf(suite, ofPbx))
+export const hasAsterisk = (suite: string): boolean =>
+  existsSync(process.env['ASTERISK_ROOT'] ?? rootOf(suite, ofPbx))

@@ -1,4 +1,7 @@
-/** On FreePBX a key does on every server what it does on its own, after nothing but the setup. Phones are the judges. */
+/**
+ * On FreePBX a key does on every server what it does on its own, after nothing but the setup.
+ * Phones are the judges.
+ */
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { has } from '../machine.ts'
 import { example } from '../manual/pages.ts'
@@ -17,7 +20,10 @@ const berlin: FreepbxOptions = {
   branch: '10.77.0.3',
   routes: { _2XX: [3], _3XX: [2] },
 }
-/** It reaches 10X by the trunk and, if that fails, by the carrier; 11X by the carrier alone, also on congestion; 12X by IAX2. */
+/**
+ * It reaches 10X by the trunk and, if that fails, by the carrier; 11X by the carrier alone, also on
+ * congestion; 12X by IAX2.
+ */
 const paris: FreepbxOptions = {
   extensions: [200, 201],
   phones: [200, 201, 49],
@@ -37,7 +43,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
   const hangUp = (): Promise<void> => hangUpAll([a, b, c], [...phones.values()])
 
   beforeAll(async () => {
-    ;[a, b, c] = (await startPbxServers(life, [berlin, paris, rome].map(freepbx))) as [PbxServer, PbxServer, PbxServer]
+    ;[a, b, c] = (await startPbxServers(life, [berlin, paris, rome].map(freepbx))) as [
+      PbxServer,
+      PbxServer,
+      PbxServer,
+    ]
     for (const [server, options] of [
       [a, berlin],
       [b, paris],
@@ -59,19 +69,32 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     const lamp = await phone(200).watch('101')
     for (const device of [101, 99_101, 5001]) {
       await expect.poll(lamp).toBe('terminated')
-      await a.manager.action('Originate', { Channel: `PJSIP/${device}`, Application: 'Wait', Async: 'true' })
+      await a.manager.action('Originate', {
+        Channel: `PJSIP/${device}`,
+        Application: 'Wait',
+        Async: 'true',
+      })
       await expect.poll(lamp).toBe('early')
       await hangUp()
     }
     // Another user can log in at the adhoc device 5002 at any time.
     expect(await a.run('lampfield settings')).toMatch(/user +101, PJSIP\/5001 /)
-    expect((await b.manager.action('ExtensionState', { Exten: '701', Context: 'from-internal' }))['Hint']).toBe('park:701@parkedcalls')
+    expect(
+      (await b.manager.action('ExtensionState', { Exten: '701', Context: 'from-internal' }))[
+        'Hint'
+      ],
+    ).toBe('park:701@parkedcalls')
   })
 
   test('a planned restart of the node leaves the lamp of a further device as it is', async () => {
     const lamp = await phone(200).watch('101')
     await expect.poll(lamp).toBe('terminated')
-    await a.manager.action('Originate', { Channel: 'PJSIP/5001', Application: 'Wait', Async: 'true', Timeout: '120000' })
+    await a.manager.action('Originate', {
+      Channel: 'PJSIP/5001',
+      Application: 'Wait',
+      Async: 'true',
+      Timeout: '120000',
+    })
     await expect.poll(lamp).toBe('early')
     await a.run('systemctl restart')
     await during(6000, () => lamp() === 'early')
@@ -125,7 +148,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     const channels = (await b.console('core show channels concise')).match(/^[^!\n]+/gm)!
     expect(channels).toHaveLength(2)
     for (const channel of channels) {
-      const [, variables] = /Variables:([^]*?)CDR Variables/.exec(await b.console(`core show channel ${channel}`))!
+      const [, variables] = /Variables:([^]*?)CDR Variables/.exec(
+        await b.console(`core show channel ${channel}`),
+      )!
       // Asterisk and FreePBX write their variables in capitals.
       expect(variables).not.toMatch(/^(OUT|[a-z])/m)
     }
@@ -162,13 +187,16 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     const from = a.manager.events.length
     expect(await phone(200).dial('**555')).toBeGreaterThan(400)
     // The call that came in, and one over each of its three trunks.
-    expect(a.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel')).toHaveLength(4)
+    expect(
+      a.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel'),
+    ).toHaveLength(4)
   })
 
   test('the commands of check clear the lamp and the key that a deleted extension has left', async () => {
     await b.console('database put DND 110 YES')
     await b.console('devstate change Custom:DND110 BUSY')
-    const commands = async (): Promise<string | undefined> => /run there: (.*)/.exec(await b.run('lampfield check || true'))?.[1]
+    const commands = async (): Promise<string | undefined> =>
+      /run there: (.*)/.exec(await b.run('lampfield check || true'))?.[1]
     await expect.poll(commands).toBeDefined()
 
     await b.run((await commands())!)
@@ -187,17 +215,27 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
 
   test('the setup says where pickup cannot work', async () => {
     const setUpWith = async (change: string): Promise<string> => {
-      await a.run(`cd /etc/asterisk; cp extensions_additional.conf /var/tmp/; sed -i '${change}' extensions_additional.conf`)
-      return a.run('lampfield asterisk setup; cat /var/tmp/extensions_additional.conf >/etc/asterisk/extensions_additional.conf')
+      await a.run(
+        `cd /etc/asterisk; cp extensions_additional.conf /var/tmp/; sed -i '${change}' extensions_additional.conf`,
+      )
+      return a.run(
+        'lampfield asterisk setup; cat /var/tmp/extensions_additional.conf >/etc/asterisk/extensions_additional.conf',
+      )
     }
-    expect(await setUpWith('/^OUT_[234]/d')).toContain('note: Pickup with ** reaches no other server')
+    expect(await setUpWith('/^OUT_[234]/d')).toContain(
+      'note: Pickup with ** reaches no other server',
+    )
     // A pickup takes no route, so a dial prefix does not matter.
     expect(await setUpWith('s/(3,${EXTEN})/(3,${EXTEN:1})/')).not.toContain('Pickup')
     expect(await a.run('lampfield asterisk setup')).not.toContain('Pickup')
   })
 
   test('a login lights no lamp on the other server', async () => {
-    const [own, other, later] = [await phone(201).watch('*45200*400'), await phone(100).watch('*45200*400'), await phone(100).watch('201')]
+    const [own, other, later] = [
+      await phone(201).watch('*45200*400'),
+      await phone(100).watch('*45200*400'),
+      await phone(100).watch('201'),
+    ]
     await b.console('devstate change Custom:QUEUE200*400 INUSE')
     await b.console('devstate change Custom:DND201 BUSY')
     await expect.poll(() => [own(), later()]).toEqual(['confirmed', 'confirmed'])
@@ -206,7 +244,10 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
 
   describe('a queue with an agent of the other server', () => {
     const shows = (state: string): Promise<void> =>
-      until(async () => /Ann .*/.exec(await a.console('queue show 400'))![0].includes(state), 20_000)
+      until(
+        async () => /Ann .*/.exec(await a.console('queue show 400'))![0].includes(state),
+        20_000,
+      )
     async function isRung(): Promise<void> {
       void phone(100).dial('400')
       await until(() => phone(200).isRinging, 20_000)

@@ -7,11 +7,17 @@ export interface FreepbxOptions {
   readonly route?: string
   /** The port of pjsip. */
   readonly port?: number
-  /** The extensions, and the carrier 49, that have a `Phone`. Default: Asterisk itself answers for all. */
+  /**
+   * The extensions, and the carrier 49, that have a `Phone`. Default: Asterisk itself answers for
+   * all.
+   */
   readonly phones?: readonly number[]
   /** Further devices of users: `{ 100: [99100] }`. */
   readonly devices?: Readonly<Record<number, readonly number[]>>
-  /** The address of the server at the other end of the trunks 3 (pjsip) and 4 (IAX2). Trunk 1 is the carrier. */
+  /**
+   * The address of the server at the other end of the trunks 3 (pjsip) and 4 (IAX2). Trunk 1 is the
+   * carrier.
+   */
   readonly sister?: string
   /** The address of a further server, at the other end of trunk 2 (pjsip). */
   readonly branch?: string
@@ -26,12 +32,16 @@ export interface FreepbxOptions {
 }
 
 /**
- * Asterisk as FreePBX lays it out: files that it generates at each "Apply Config", files that are left to the administrator, and devices for
- * its switches. Its web page, its sounds and most of its applications are left out.
+ * Asterisk as FreePBX lays it out: files that it generates at each "Apply Config", files that are
+ * left to the administrator, and devices for its switches. Its web page, its sounds and most of its
+ * applications are left out.
  */
 export const freepbx = (options: FreepbxOptions): Kind => ({
   suite: 'bullseye',
-  files: { ...generatedFiles(options), ...Object.fromEntries(customFiles.map((name) => [name, ''])) },
+  files: {
+    ...generatedFiles(options),
+    ...Object.fromEntries(customFiles.map((name) => [name, ''])),
+  },
 })
 
 /** Stands for systemd, and does what the unit of the package says. */
@@ -57,16 +67,21 @@ case $1 in
   restart) end USR2; begin ;;
 esac 2>/dev/null`
 
-/** Installs the Debian package, instead of the program of this repository. `file` is in its directory. */
+/**
+ * Installs the Debian package, instead of the program of this repository. `file` is in its
+ * directory.
+ */
 export async function installPackage(server: PbxServer, file: string): Promise<void> {
-  await server.run(`rm /usr/local/bin/lampfield; DEBIAN_FRONTEND=noninteractive apt install -y /srv/${file} </dev/null`)
+  await server.run(
+    `rm /usr/local/bin/lampfield; DEBIAN_FRONTEND=noninteractive apt install -y /srv/${file} </dev/null`,
+  )
   await server.write('/usr/local/bin/systemctl', systemctl)
   await server.run('systemctl start')
 }
 
 /**
- * The firewall of FreePBX, for `nft`. Multicast passes from anywhere, and connections only from trusted networks: those in
- * "Connectivity > Firewall > Networks".
+ * The firewall of FreePBX, for `nft`. Multicast passes from anywhere, and connections only from
+ * trusted networks: those in "Connectivity > Firewall > Networks".
  */
 export const firewall = (trusted?: string): string => `add table inet freepbx
 delete table inet freepbx
@@ -93,8 +108,13 @@ const customFiles = [
   'queues_post_custom.conf',
 ]
 
-/** A member of a ring group has an extension of its own for pickup, which also takes the calls of the group. */
-const groupPickup = (extension: number): string => `exten => **${extension},1,Set(AMPUSER=\${CALLERID(num)})
+/**
+ * A member of a ring group has an extension of its own for pickup, which also takes the calls of
+ * the group.
+ */
+const groupPickup = (
+  extension: number,
+): string => `exten => **${extension},1,Set(AMPUSER=\${CALLERID(num)})
  same => n,Set(PICKUP_EXTEN=\${AMPUSER})
  same => n,Pickup(${extension}&${extension}@PICKUPMARK&600@from-internal)
  same => n,Hangup()
@@ -116,8 +136,10 @@ export function generatedFiles(options: FreepbxOptions): Record<string, string> 
     hasBadNumber = true,
   } = options
   const each = (text: (extension: number) => string): string => extensions.map(text).join('')
-  const contact = (number: number): string => (phones.includes(number) ? contactOf(number) : `sip:${number}@127.0.0.1:${port}`)
-  const dialString = (extension: number): string => [extension, ...(devices[extension] ?? [])].map((device) => `PJSIP/${device}`).join('&')
+  const contact = (number: number): string =>
+    phones.includes(number) ? contactOf(number) : `sip:${number}@127.0.0.1:${port}`
+  const dialString = (extension: number): string =>
+    [extension, ...(devices[extension] ?? [])].map((device) => `PJSIP/${device}`).join('&')
   const endpoint = (name: string | number, uri: string): string =>
     `[${name}]\ntype=endpoint\naors=${name}\ncontext=from-internal\nallow=ulaw\ndirect_media=no\n[${name}]\ntype=aor\ncontact=${uri}\n`
   const trunk = (name: string, host: string): string =>
@@ -136,8 +158,9 @@ user_agent=FPBX-16.0.33(16.28.0)
 #include pjsip_custom_post.conf
 `,
     'pjsip.transports.conf': `[0.0.0.0-udp]\ntype=transport\nprotocol=udp\nbind=0.0.0.0:${port}\n`,
-    // Each phone is this Asterisk itself, which answers as [handset]. [carrier] is a trunk. [100-default] and [100-device] report the messages of
-    // mailbox 100 in place of FreePBX's voicemail, which publishes them under both names.
+    // Each phone is this Asterisk itself, which answers as [handset]. [carrier] is a trunk.
+    // [100-default] and [100-device] report the messages of mailbox 100 in place of FreePBX's
+    // voicemail, which publishes them under both names.
     'pjsip.endpoint.conf': `${each(
       (extension) => `[${extension}]
 type=endpoint
@@ -177,7 +200,9 @@ contact=${contact(49)}
 ${Object.values(devices)
   .flat()
   .map((device) => endpoint(device, contact(device)))
-  .join('')}${trunk('sister', sister)}${branch === undefined ? '' : trunk('branch', branch)}#include pjsip.endpoint_custom.conf
+  .join(
+    '',
+  )}${trunk('sister', sister)}${branch === undefined ? '' : trunk('branch', branch)}#include pjsip.endpoint_custom.conf
 `,
 
     'iax.conf': `[general]\nallow=ulaw\n[sister]\ntype=friend\nusername=sister\nsecret=sister\nhost=${sister}\ncontext=from-internal\n`,
@@ -198,7 +223,8 @@ include => from-internal-additional
 exten => _X.,1,Answer()
  same => n,Wait(60)
 `,
-    // Each generated context includes one of the administrator first. Conferences stand before the extensions, parking slots after them.
+    // Each generated context includes one of the administrator first. Conferences stand before the
+    // extensions, parking slots after them.
     'extensions_additional.conf': `[globals]
 OUT_1=PJSIP
 OUT_1_SUFFIX=@carrier
@@ -310,6 +336,7 @@ ${each((extension) => `member=Local/${extension}@from-queue/n,0,"Agent ${extensi
 #include queues_post_custom.conf
 `,
 
-    'res_parking.conf': '[default]\nparkext=700\nparkpos=701-703\ncontext=parkedcalls\nparkinghints=no\n',
+    'res_parking.conf':
+      '[default]\nparkext=700\nparkpos=701-703\ncontext=parkedcalls\nparkinghints=no\n',
   }
 }

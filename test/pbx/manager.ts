@@ -4,7 +4,10 @@ import { until } from '../wait.ts'
 /** A message of Asterisk's manager interface, by header. */
 export type ManagerMessage = Readonly<Record<string, string>>
 
-/** A connection with the manager interface: the quickest way to set and read states, and to see each value that phones see. */
+/**
+ * A connection with the manager interface: the quickest way to set and read states, and to see each
+ * value that phones see.
+ */
 export class Manager {
   readonly #process: ChildProcess
   readonly #answers = new Map<string, (message: ManagerMessage) => void>()
@@ -30,7 +33,9 @@ export class Manager {
 
   async action(name: string, headers: ManagerMessage = {}): Promise<ManagerMessage> {
     const id = String((this.#lastId += 1))
-    const lines = Object.entries({ Action: name, ActionID: id, ...headers }).map(([header, value]) => `${header}: ${value}\r\n`)
+    const lines = Object.entries({ Action: name, ActionID: id, ...headers }).map(
+      ([header, value]) => `${header}: ${value}\r\n`,
+    )
     const answer = new Promise<ManagerMessage>((resolve) => this.#answers.set(id, resolve))
     this.#process.stdin!.write(`${lines.join('')}\r\n`)
     const { Response, Message } = await answer
@@ -47,12 +52,17 @@ export class Manager {
   }
 
   /**
-   * Resolves with a function that returns the states that phones have shown for a device since then. An event can come after
-   * `DEVICE_STATE()` has its value, so the watch begins after the event of the state that is `shown` now.
+   * Resolves with a function that returns the states that phones have shown for a device since
+   * then. An event can come after `DEVICE_STATE()` has its value, so the watch begins after the
+   * event of the state that is `shown` now.
    */
   async watch(device: string, shown?: string): Promise<() => string[]> {
     const states = (): string[] =>
-      this.events.flatMap((event) => (event['Event'] === 'DeviceStateChange' && event['Device'] === device ? [event['State']!] : []))
+      this.events.flatMap((event) =>
+        event['Event'] === 'DeviceStateChange' && event['Device'] === device
+          ? [event['State']!]
+          : [],
+      )
     if (shown !== undefined) await until(() => states().at(-1) === shown)
     const from = states().length
     return () => states().slice(from)
@@ -65,7 +75,10 @@ export class Manager {
       const message: Record<string, string> = {}
       for (const line of text.split('\r\n')) {
         const [, header = '', value = ''] = /^([^:]+): ?(.*)$/.exec(line) ?? []
-        message[header] = header === 'Output' && message[header] !== undefined ? `${message[header]}\n${value}` : value
+        message[header] =
+          header === 'Output' && message[header] !== undefined
+            ? `${message[header]}\n${value}`
+            : value
       }
       const answer = this.#answers.get(message['ActionID'] ?? '')
       if (message['Response'] !== undefined && answer !== undefined) {

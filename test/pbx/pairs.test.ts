@@ -13,12 +13,20 @@ import { startPbxServers, type Kind, type PbxServer } from './server.ts'
 const canRun = has('root', 'ip', 'mmdebstrap')
 
 const inStep = (server: PbxServer): Promise<void> =>
-  until(async () => (await server.run('lampfield asterisk status || true')).includes('link: in step'))
+  until(async () =>
+    (await server.run('lampfield asterisk status || true')).includes('link: in step'),
+  )
 
 describe.runIf(canRun)('a standby pair with one entity ID and a floating address', () => {
   const life = fileLifetime()
   const floating = '10.77.0.100'
-  const twin: Kind = { ...plain, files: { ...plain.files, 'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = ${floating}\n` } }
+  const twin: Kind = {
+    ...plain,
+    files: {
+      ...plain.files,
+      'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = ${floating}\n`,
+    },
+  }
   let [a, b, other] = [] as unknown as [PbxServer, PbxServer, PbxServer]
 
   const shows = (state: string, limitMs?: number): Promise<void> =>
@@ -33,11 +41,17 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
   }
 
   beforeAll(async () => {
-    ;[a, b, other] = (await startPbxServers(life, [twin, twin, plain], undefined, false)) as [PbxServer, PbxServer, PbxServer]
+    ;[a, b, other] = (await startPbxServers(life, [twin, twin, plain], undefined, false)) as [
+      PbxServer,
+      PbxServer,
+      PbxServer,
+    ]
     await other.startAsterisk()
     await other.run('lampfield asterisk setup --yes')
     for (const server of [a, b]) {
-      await server.run("sed -i 's/^.options..*/&\\nentityid = 02:00:00:00:00:aa/' /etc/asterisk/asterisk.conf")
+      await server.run(
+        "sed -i 's/^.options..*/&\\nentityid = 02:00:00:00:00:aa/' /etc/asterisk/asterisk.conf",
+      )
       await takeOver(server)
       await server.run('lampfield asterisk setup --yes')
       await crash(server)
@@ -51,7 +65,9 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
     const changes = await other.manager.watch('Custom:phone', 'INUSE')
     await b.run('systemctl restart lampfield')
     for (const server of [other, a, b])
-      await until(async () => (await server.run('lampfield check --others 2 || true')).includes('all agree'))
+      await until(async () =>
+        (await server.run('lampfield check --others 2 || true')).includes('all agree'),
+      )
     await pass(4000)
     expect(changes()).toEqual([])
     expect(await b.run('lampfield asterisk status')).toContain('standby: true')
@@ -113,13 +129,16 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   let [a, b] = [] as unknown as [PbxServer, PbxServer]
   let before = ''
   const phones = new Map<PbxServer, Phone[]>()
-  const phone = (server: PbxServer, number: number): Phone => phones.get(server)![numbers.indexOf(number)]!
-  const filesOf = (server: PbxServer): Promise<string> => server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
+  const phone = (server: PbxServer, number: number): Phone =>
+    phones.get(server)![numbers.indexOf(number)]!
+  const filesOf = (server: PbxServer): Promise<string> =>
+    server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
 
   /** What a call to 104 does on a server: the number that rings, or the status for the caller. */
   async function call(server: PbxServer): Promise<number> {
     let status: number | undefined
-    const ringing = (): number | undefined => numbers.find((number) => phone(server, number).isRinging)
+    const ringing = (): number | undefined =>
+      numbers.find((number) => phone(server, number).isRinging)
     const dialled = phone(server, 100)
       .dial('104')
       .then((final) => (status = final))
@@ -130,7 +149,8 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     return result
   }
   const leadsTo = async (result: number, servers = [a, b]): Promise<void> => {
-    for (const server of servers) await expect.poll(() => call(server), { interval: 200 }).toBe(result)
+    for (const server of servers)
+      await expect.poll(() => call(server), { interval: 200 }).toBe(result)
   }
   const lamps = async (device: string, state: string): Promise<void> => {
     for (const server of [a, b]) await expect.poll(() => server.device(device)).toBe(state)
@@ -146,11 +166,16 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   }
 
   beforeAll(async () => {
-    ;[a, b] = (await startPbxServers(life, [kindWith('10.77.0.2'), kindWith('10.77.0.1')])) as [PbxServer, PbxServer]
+    ;[a, b] = (await startPbxServers(life, [kindWith('10.77.0.2'), kindWith('10.77.0.1')])) as [
+      PbxServer,
+      PbxServer,
+    ]
     for (const server of [a, b]) {
       await server.write('/etc/lampfield/lampfield.conf', example('pairs.md', 'follow = '))
       for (const number of numbers) {
-        await server.console(`database put AMPUSER ${number}/device ${number === 104 ? '104&5104' : number}`)
+        await server.console(
+          `database put AMPUSER ${number}/device ${number === 104 ? '104&5104' : number}`,
+        )
         await server.console(`database put DEVICE ${number}/dial PJSIP/${number}`)
       }
       phones.set(server, await Promise.all(numbers.map((number) => Phone.plug(server, number))))
@@ -158,23 +183,33 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   })
 
   test('forwardings need a cluster key, and get a password that other users cannot read', async () => {
-    await expect(a.run('lampfield asterisk setup --yes')).rejects.toMatchObject({ stderr: expect.stringContaining('needs a cluster key') })
+    await expect(a.run('lampfield asterisk setup --yes')).rejects.toMatchObject({
+      stderr: expect.stringContaining('needs a cluster key'),
+    })
     await a.run('lampfield keygen /etc/lampfield/cluster.key')
     await b.write('/etc/lampfield/cluster.key', await a.run('cat /etc/lampfield/cluster.key'))
     for (const server of [a, b])
-      await server.run("cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf")
+      await server.run(
+        "cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf",
+      )
     before = await filesOf(a)
     // The second server begins with release 0.4.1.
     await b.run('cp /usr/local/bin/lampfield /var/tmp/')
-    await b.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node /srv${(await bundleRevision('a9c76c5')).slice(root.length)} "$@"\n`)
+    await b.write(
+      '/usr/local/bin/lampfield',
+      `#!/bin/sh\nexec node /srv${(await bundleRevision('a9c76c5')).slice(root.length)} "$@"\n`,
+    )
     await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
     expect(await a.run('stat -c %a /etc/lampfield/asterisk.password')).toBe('600')
-    expect(await a.run('lampfield settings')).not.toContain(await a.run('cat /etc/lampfield/asterisk.password'))
+    expect(await a.run('lampfield settings')).not.toContain(
+      await a.run('cat /etc/lampfield/asterisk.password'),
+    )
     expect(await a.run('lampfield asterisk status')).not.toContain('problem')
   })
 
   test('a server that release 0.4.1 has set up goes on working after the upgrade, before and after a new setup', async () => {
-    const includes = (): Promise<string> => b.run('grep -h _lampfield /etc/asterisk/*_custom.conf | cut -d" " -f1 | uniq')
+    const includes = (): Promise<string> =>
+      b.run('grep -h _lampfield /etc/asterisk/*_custom.conf | cut -d" " -f1 | uniq')
     const follows = async (): Promise<void> => {
       await phone(a, 104).dial('*72101')
       await leadsTo(101)
@@ -183,7 +218,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     }
     await follows()
     await b.run('cp /var/tmp/lampfield /usr/local/bin/; systemctl restart lampfield')
-    await expect.poll(() => b.run('lampfield check || true')).toMatch(/note: "lampfield asterisk setup" must run again.*\nall agree$/)
+    await expect
+      .poll(() => b.run('lampfield check || true'))
+      .toMatch(/note: "lampfield asterisk setup" must run again.*\nall agree$/)
     await follows()
     expect(await includes()).toBe('#include')
     await b.run('lampfield asterisk setup --yes')
@@ -193,8 +230,11 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   })
 
   test('check and the status ask a server with the dialplan of 0.5.0 to run the setup again', async () => {
-    await b.run(`node /srv${(await bundleRevision('999e915')).slice(root.length)} asterisk setup --yes`)
-    for (const command of ['check', 'asterisk status']) expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
+    await b.run(
+      `node /srv${(await bundleRevision('999e915')).slice(root.length)} asterisk setup --yes`,
+    )
+    for (const command of ['check', 'asterisk status'])
+      expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
     await b.run('lampfield asterisk setup --yes')
     expect(await b.run('lampfield asterisk status')).not.toContain('problem')
   })
@@ -206,7 +246,8 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     for (const lamp of ['DND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'BUSY')
     await phone(b, 104).dial('*79')
     await leadsTo(104)
-    for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'UNAVAILABLE')
+    for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104'])
+      await lamps(`Custom:${lamp}`, 'UNAVAILABLE')
   })
 
   test('the user panel sets the lamp of a forwarding before its key', async () => {
@@ -254,7 +295,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     const from = b.manager.events.length
     expect(await phone(b, 100).dial('**102')).toBeGreaterThan(400)
     // The phone, and one call over each of the two trunks.
-    expect(b.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel')).toHaveLength(3)
+    expect(
+      b.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel'),
+    ).toHaveLength(3)
   })
 
   test('** answers a call of the other server for a member of a ring group', async () => {
@@ -274,7 +317,8 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   })
 
   test('an idle node with 40 users causes no warning in Asterisk, and few lines in its logs', async () => {
-    for (let user = 400; user < 440; user++) await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
+    for (let user = 400; user < 440; user++)
+      await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
     await a.console('logger add channel idle.log warning,error,verbose(3)')
     await a.console('logger add channel idle-security.log security')
     await a.console('core set verbose 3')
@@ -283,9 +327,13 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await a.run(`truncate -s 0 ${logs}`)
     await pass(30_000)
 
-    const [log = '', security = ''] = await Promise.all(logs.split(' ').map((file) => a.run(`cat ${file}`)))
+    const [log = '', security = ''] = await Promise.all(
+      logs.split(' ').map((file) => a.run(`cat ${file}`)),
+    )
     const megabytesADay = (text: string): number => (text.length * 2880) / 1e6
-    process.stderr.write(`MB a day: ${megabytesADay(log)} at verbose 3, ${megabytesADay(security)} of security\n`)
+    process.stderr.write(
+      `MB a day: ${megabytesADay(log)} at verbose 3, ${megabytesADay(security)} of security\n`,
+    )
     expect(log).not.toMatch(/WARNING|ERROR/)
     expect(megabytesADay(log)).toBeGreaterThan(0)
     expect(megabytesADay(log)).toBeLessThan(19)
@@ -298,7 +346,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   })
 
   test('neither a command nor a message without the password sets a forwarding', async () => {
-    await expect(a.run('lampfield db put CF 104 101')).rejects.toMatchObject({ stderr: expect.stringContaining('set them in Asterisk') })
+    await expect(a.run('lampfield db put CF 104 101')).rejects.toMatchObject({
+      stderr: expect.stringContaining('set them in Asterisk'),
+    })
     const head = [
       'MESSAGE sip:forwarding@127.0.0.1 SIP/2.0',
       'Via: SIP/2.0/UDP 127.0.0.70;rport;branch=z9hG4bK1',
@@ -323,7 +373,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   })
 
   test('a text with the signs of the dialplan is not given to Asterisk', async () => {
-    await a.run("lampfield db put DND 101 'x\")}${SHELL(touch /tmp/ran)}'; lampfield db put DND 102 YES")
+    await a.run(
+      "lampfield db put DND 101 'x\")}${SHELL(touch /tmp/ran)}'; lampfield db put DND 102 YES",
+    )
     await until(async () => (await b.console('database show DND')).includes('/DND/102'))
     expect(await b.console('database show DND')).not.toContain('/DND/101')
   })

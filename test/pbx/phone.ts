@@ -18,7 +18,8 @@ require('readline').createInterface(process.stdin).on('line', (line) => socket.s
 
 const sdp = `v=0\r\no=- 1 1 IN IP4 ${host}\r\ns=-\r\nc=IN IP4 ${host}\r\nt=0 0\r\nm=audio 9 RTP/AVP 0\r\n`
 
-const headerOf = (message: string, name: string): string => new RegExp(`^${name}: *(.*)`, 'im').exec(message)?.[1] ?? ''
+const headerOf = (message: string, name: string): string =>
+  new RegExp(`^${name}: *(.*)`, 'im').exec(message)?.[1] ?? ''
 
 export class Phone {
   readonly #number: number
@@ -40,7 +41,9 @@ export class Phone {
     const child = server.spawn(['node', '-e', relay(portOf(number))])
     child.stdin!.on('error', () => {})
     const phone = new Phone(number, (message) => child.stdin!.write(`${JSON.stringify(message)}\n`))
-    const lines = createInterface(child.stdout!).on('line', (line) => phone.#receive(JSON.parse(line) as string))
+    const lines = createInterface(child.stdout!).on('line', (line) =>
+      phone.#receive(JSON.parse(line) as string),
+    )
     await once(lines, 'line')
     return phone
   }
@@ -69,32 +72,56 @@ export class Phone {
   /** Transfers the other party of its last call to a number, without announcing it. */
   async transfer(number: string): Promise<void> {
     const via = `Via: SIP/2.0/UDP ${host}:${portOf(this.#number)};branch=z9hG4bK${randomUUID()}`
-    const dialog = ['From', 'To', 'Call-ID'].map((name) => `${name}: ${headerOf(this.#answer, name)}`)
+    const dialog = ['From', 'To', 'Call-ID'].map(
+      (name) => `${name}: ${headerOf(this.#answer, name)}`,
+    )
     const target = [`Contact: <${contactOf(this.#number)}>`, `Refer-To: <sip:${number}@127.0.0.1>`]
     this.#write(['REFER sip:127.0.0.1 SIP/2.0', via, ...dialog, 'CSeq: 2 REFER', ...target])
     const id = headerOf(this.#answer, 'Call-ID')
-    await until(() => this.#received.some((message) => message.startsWith('SIP/2.0 202') && message.includes(id)))
+    await until(() =>
+      this.#received.some((message) => message.startsWith('SIP/2.0 202') && message.includes(id)),
+    )
   }
 
-  /** Puts a number on a key. The result tells what its lamp shows: `terminated` (dark), `early` (blinks) or `confirmed` (lit). */
+  /**
+   * Puts a number on a key. The result tells what its lamp shows: `terminated` (dark), `early`
+   * (blinks) or `confirmed` (lit).
+   */
   async watch(number: string): Promise<() => string | undefined> {
-    const subscribe = this.#request('SUBSCRIBE', number, ['Event: dialog', 'Accept: application/dialog-info+xml', 'Expires: 3600'])
+    const subscribe = this.#request('SUBSCRIBE', number, [
+      'Event: dialog',
+      'Accept: application/dialog-info+xml',
+      'Expires: 3600',
+    ])
     const response = await this.#responseTo(subscribe)
-    if (!response.startsWith('SIP/2.0 200')) throw new Error(`the key ${number} gets ${response.split('\r')[0]}`)
+    if (!response.startsWith('SIP/2.0 200'))
+      throw new Error(`the key ${number} gets ${response.split('\r')[0]}`)
     const id = headerOf(subscribe, 'Call-ID')
-    return () => /<state>(\w+)/.exec(this.#received.findLast((message) => message.startsWith('NOTIFY') && message.includes(id)) ?? '')?.[1]
+    return () =>
+      /<state>(\w+)/.exec(
+        this.#received.findLast(
+          (message) => message.startsWith('NOTIFY') && message.includes(id),
+        ) ?? '',
+      )?.[1]
   }
 
   #request(method: string, number: string, headers: readonly string[], body = ''): string {
     const [id, own, uri] = [randomUUID(), contactOf(this.#number), `sip:${number}@127.0.0.1`]
     const via = `Via: SIP/2.0/UDP ${host}:${portOf(this.#number)};branch=z9hG4bK${id}`
-    const dialog = [`From: <${own}>;tag=${id}`, `To: <${uri}>`, `Call-ID: ${id}`, `CSeq: 1 ${method}`, `Contact: <${own}>`]
+    const dialog = [
+      `From: <${own}>;tag=${id}`,
+      `To: <${uri}>`,
+      `Call-ID: ${id}`,
+      `CSeq: 1 ${method}`,
+      `Contact: <${own}>`,
+    ]
     return this.#write([`${method} ${uri} SIP/2.0`, via, ...dialog, ...headers], body)
   }
 
   async #responseTo(request: string): Promise<string> {
     const id = headerOf(request, 'Call-ID')
-    const final = (): string | undefined => this.#received.find((message) => /^SIP\/2.0 [2-6]/.test(message) && message.includes(id))
+    const final = (): string | undefined =>
+      this.#received.find((message) => /^SIP\/2.0 [2-6]/.test(message) && message.includes(id))
     await until(() => final() !== undefined)
     return final()!
   }
@@ -117,10 +144,15 @@ export class Phone {
   }
 
   #respond(request: string, status: string, body = ''): void {
-    const same = ['Via', 'From', 'Call-ID', 'CSeq'].map((name) => `${name}: ${headerOf(request, name)}`)
+    const same = ['Via', 'From', 'Call-ID', 'CSeq'].map(
+      (name) => `${name}: ${headerOf(request, name)}`,
+    )
     const to = headerOf(request, 'To').replace(/(;tag=.*)?$/, (tag) => tag || ';tag=phone')
     const type = body === '' ? [] : ['Content-Type: application/sdp']
-    this.#write([`SIP/2.0 ${status}`, ...same, `To: ${to}`, `Contact: <${contactOf(this.#number)}>`, ...type], body)
+    this.#write(
+      [`SIP/2.0 ${status}`, ...same, `To: ${to}`, `Contact: <${contactOf(this.#number)}>`, ...type],
+      body,
+    )
   }
 
   #write(lines: readonly string[], body = ''): string {
@@ -131,9 +163,17 @@ export class Phone {
 }
 
 /** Ends all calls of these servers, and waits until these phones are silent. */
-export async function hangUpAll(servers: readonly PbxServer[], phones: readonly Phone[]): Promise<void> {
+export async function hangUpAll(
+  servers: readonly PbxServer[],
+  phones: readonly Phone[],
+): Promise<void> {
   await until(async () => {
-    const listings = await Promise.all(servers.map((server) => server.console('channel request hangup all')))
-    return listings.every((text) => !text.includes('Requested Hangup')) && phones.every((phone) => !phone.isRinging)
+    const listings = await Promise.all(
+      servers.map((server) => server.console('channel request hangup all')),
+    )
+    return (
+      listings.every((text) => !text.includes('Requested Hangup')) &&
+      phones.every((phone) => !phone.isRinging)
+    )
   })
 }

@@ -1,9 +1,26 @@
 import type { Kind } from './server.ts'
 
-/** To a voicemail server on the same machine. Which of all sections for an address Asterisk takes depends on their names. */
-const trunks = ['0trunk', 'amail', 'atrunk', 'btrunk', 'ptrunk', 'trunk', 'ztrunk', 'mytrunk', 'proxy', 'kamailio']
+/**
+ * To a voicemail server on the same machine. Which of all sections for an address Asterisk takes
+ * depends on their names.
+ */
+const trunks = [
+  '0trunk',
+  'amail',
+  'atrunk',
+  'btrunk',
+  'ptrunk',
+  'trunk',
+  'ztrunk',
+  'mytrunk',
+  'proxy',
+  'kamailio',
+]
 
-/** Asterisk as Debian configures it, with some phones, a queue and trunks. Another release of Debian has another version of Asterisk. */
+/**
+ * Asterisk as Debian configures it, with some phones, a queue and trunks. Another release of Debian
+ * has another version of Asterisk.
+ */
 export const plain: Kind = {
   suite: process.env['ASTERISK_SUITE'] ?? 'bullseye',
   files: {
@@ -31,7 +48,8 @@ exten => _!,1,Wait(30)
 exten => _!,1,Answer()
  same => n,Wait(30)
 `,
-    // A queue rings a member again only when its state has changed in the meantime. So each call of a test has a queue of its own.
+    // A queue rings a member again only when its state has changed in the meantime. So each call of
+    // a test has a queue of its own.
     'queues.conf': ['first', 'second', 'third']
       .map(
         (queue) => `[${queue}]
@@ -45,8 +63,15 @@ member => Local/bob-${queue}@phones/n,0,Bob,Custom:bob
   },
 }
 
-/** Reports messages of the mailbox that each of these endpoints has, all at once. Default: those of 100@default, as the voicemail server does. */
-export const notifyMailbox = (fresh: number, old: number, endpoints = ['mail']): string => `node --no-warnings -e "
+/**
+ * Reports messages of the mailbox that each of these endpoints has, all at once. Default: those of
+ * 100@default, as the voicemail server does.
+ */
+export const notifyMailbox = (
+  fresh: number,
+  old: number,
+  endpoints = ['mail'],
+): string => `node --no-warnings -e "
   const body = 'Messages-Waiting: yes\\r\\nVoice-Message: ${fresh}/${old} (0/0)\\r\\n'
   const endpoints = '${endpoints.join()}'.split(',')
   let answers = 0

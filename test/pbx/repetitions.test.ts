@@ -9,7 +9,10 @@ import { startPbxServers, type Kind, type PbxServer } from './server.ts'
 const boots = Number(process.env['BOOTS'] ?? 2)
 
 const phones = Array.from({ length: 200 }, (_, index) => 100 + index)
-  .map((number) => `[${number}]\ntype = endpoint\naors = ${number}\n[${number}]\ntype = aor\nmax_contacts = 1\n`)
+  .map(
+    (number) =>
+      `[${number}]\ntype = endpoint\naors = ${number}\n[${number}]\ntype = aor\nmax_contacts = 1\n`,
+  )
   .join('')
 
 /** 200 phones, and one that shows a mailbox which Asterisk polls. */
@@ -19,7 +22,8 @@ const office: Kind = {
     ...plain.files,
     'pjsip.conf': `${plain.files['pjsip.conf']}${phones}[desk]\ntype = endpoint\nmailboxes = 100@default\n`,
     'voicemail.conf': '[general]\npollmailboxes = yes\npollfreq = 1\n[default]\n100 => 1234,Ann\n',
-    'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\nnoload = app_voicemail_odbc.so\nnoload = app_voicemail_imap.so\n',
+    'modules.conf':
+      '[modules]\nautoload = yes\nnoload = chan_sip.so\nnoload = app_voicemail_odbc.so\nnoload = app_voicemail_imap.so\n',
   },
 }
 
@@ -43,7 +47,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     for (const server of [a, b]) {
       await server.write('/etc/lampfield/lampfield.conf', '[reducers]\nlatest = Custom:night\n')
       await server.run('lampfield asterisk setup --yes')
-      expect(await server.run('cat /etc/lampfield/lampfield.conf')).toContain('mailbox_storage = separate')
+      expect(await server.run('cat /etc/lampfield/lampfield.conf')).toContain(
+        'mailbox_storage = separate',
+      )
     }
     const changes = await a.manager.watch('Custom:last')
     await arrived()
@@ -51,30 +57,36 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     await until(() => changes().includes('NOT_INUSE'))
   })
 
-  test('invariant 11: the night mode in the database of a server does not return when it boots', { timeout: boots * 120_000 }, async () => {
-    await b.console('devstate change Custom:night INUSE')
-    await show('Custom:night', 'INUSE')
-    await a.console('devstate change Custom:night NOT_INUSE')
-    await show('Custom:night', 'NOT_INUSE')
-    const changes = await a.manager.watch('Custom:night', 'NOT_INUSE')
-    // Asterisk saves its database once a second.
-    await pass(2000)
-    for (let boot = 0; boot < boots; boot++) {
-      await b.run('systemctl stop lampfield')
-      await b.killAsterisk()
-      // Either of the two can be ready first.
-      if (boot % 4 === 1) await b.startAsterisk()
-      await b.run('systemctl start lampfield')
-      if (boot % 4 !== 1) {
-        await until(async () => (await b.run('lampfield asterisk status || true')).includes('does not answer'))
-        await b.startAsterisk()
-      }
-      expect(await b.console('database get CustomDevstate night')).toContain('Value: INUSE')
-      await arrived()
-      expect(changes(), `boot ${boot + 1}`).toEqual([])
+  test(
+    'invariant 11: the night mode in the database of a server does not return when it boots',
+    { timeout: boots * 120_000 },
+    async () => {
+      await b.console('devstate change Custom:night INUSE')
+      await show('Custom:night', 'INUSE')
+      await a.console('devstate change Custom:night NOT_INUSE')
       await show('Custom:night', 'NOT_INUSE')
-    }
-  })
+      const changes = await a.manager.watch('Custom:night', 'NOT_INUSE')
+      // Asterisk saves its database once a second.
+      await pass(2000)
+      for (let boot = 0; boot < boots; boot++) {
+        await b.run('systemctl stop lampfield')
+        await b.killAsterisk()
+        // Either of the two can be ready first.
+        if (boot % 4 === 1) await b.startAsterisk()
+        await b.run('systemctl start lampfield')
+        if (boot % 4 !== 1) {
+          await until(async () =>
+            (await b.run('lampfield asterisk status || true')).includes('does not answer'),
+          )
+          await b.startAsterisk()
+        }
+        expect(await b.console('database get CustomDevstate night')).toContain('Value: INUSE')
+        await arrived()
+        expect(changes(), `boot ${boot + 1}`).toEqual([])
+        await show('Custom:night', 'NOT_INUSE')
+      }
+    },
+  )
 
   test('a night mode that a phone sets while the node of its server is down counts for all', async () => {
     await a.run('lampfield set Custom:night BUSY')
@@ -90,7 +102,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     await b.run('systemctl stop lampfield')
     await until(async () => (await a.device('Custom:last')) === 'UNKNOWN')
     for (let call = 0; call < 100; call++) {
-      for (const state of ['RINGING', 'INUSE', 'NOT_INUSE']) await b.console(`devstate change Custom:phone ${state}`)
+      for (const state of ['RINGING', 'INUSE', 'NOT_INUSE'])
+        await b.console(`devstate change Custom:phone ${state}`)
     }
     const changes = await a.manager.watch('Custom:phone')
     await b.run('systemctl start lampfield')
@@ -99,7 +112,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
   })
 
   test('invariant 11: a server that polls an empty spool does not put out the lamp of a message on another one', async () => {
-    // Asterisk 16 reports nothing at a poll, so there a voicemail server says what later versions do.
+    // Asterisk 16 reports nothing at a poll, so there a voicemail server says what later versions
+    // do.
     const is16 = (await b.console('core show version')).startsWith('Asterisk 16')
     const inbox = '/var/spool/asterisk/voicemail/default/100/INBOX'
     const leave = `mkdir -p ${inbox}; cd ${inbox}; touch msg0000.txt msg0001.txt msg0002.txt; chown -R asterisk: /var/spool/asterisk`
@@ -123,7 +137,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
       `sed -i 's/^mailbox_storage = separate/mailbox_storage = shared/' /etc/lampfield/lampfield.conf; systemctl restart lampfield`,
     )
     // Without polls, since these two servers only pretend to share their storage.
-    for (const server of [a, b]) await server.run('asterisk -rx "module unload app_voicemail.so" || true')
+    for (const server of [a, b])
+      await server.run('asterisk -rx "module unload app_voicemail.so" || true')
     await arrived()
     await a.run(notifyMailbox(1, 0))
     await show('MWI:100@default', 'INUSE')
@@ -133,16 +148,24 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
 
   test('a node whose disk is full starts, and no lamp sticks', async () => {
     const data = '/var/lib/lampfield'
-    await b.run(`systemctl stop lampfield; cp -a ${data} /tmp/data; mount -t tmpfs -o size=4m tmpfs ${data}; cp -a /tmp/data/. ${data}`)
+    await b.run(
+      `systemctl stop lampfield; cp -a ${data} /tmp/data; mount -t tmpfs -o size=4m tmpfs ${data}; cp -a /tmp/data/. ${data}`,
+    )
     await b.run('systemctl start lampfield')
     await a.console('devstate change Custom:lamp INUSE')
     await show('Custom:lamp', 'INUSE')
-    await b.run(`kill -9 $(cat /run/lampfield.pid); rm ${data}/store/LOG*; cat /dev/zero >${data}/filler || true`)
+    await b.run(
+      `kill -9 $(cat /run/lampfield.pid); rm ${data}/store/LOG*; cat /dev/zero >${data}/filler || true`,
+    )
     await a.console('devstate change Custom:lamp NOT_INUSE')
     await b.run('systemctl start lampfield')
     await show('Custom:lamp', 'NOT_INUSE')
-    await until(async () => (await b.run('lampfield check || true')).includes('make room on the disk'))
+    await until(async () =>
+      (await b.run('lampfield check || true')).includes('make room on the disk'),
+    )
     await b.run(`rm ${data}/filler`)
-    await until(async () => (await b.run('lampfield check --others 1 || true')).includes('all agree'))
+    await until(async () =>
+      (await b.run('lampfield check --others 1 || true')).includes('all agree'),
+    )
   })
 })

@@ -1,4 +1,7 @@
-/** Servers with a real Asterisk from Debian and the program of this repository, each on a host of its own. */
+/**
+ * Servers with a real Asterisk from Debian and the program of this repository, each on a host of
+ * its own.
+ */
 import { execFile, spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
@@ -21,7 +24,10 @@ export interface Kind {
   readonly files: Readonly<Record<string, string>>
 }
 
-/** Makes a directory the root of new namespaces. What changes there is in memory, and gone with them. */
+/**
+ * Makes a directory the root of new namespaces. What changes there is in memory, and gone with
+ * them.
+ */
 const boot = `set -e
 root=$1 repository=$2 node=$3
 mount -t tmpfs tmpfs /mnt
@@ -79,14 +85,29 @@ export class PbxServer {
   /** Starts the system, without Asterisk. */
   static async boot(life: Lifetime, host: string, root: string, name: string): Promise<PbxServer> {
     const namespaces = ['--mount', '--pid', '--uts', '--ipc', '--fork', '--kill-child']
-    const command = ['netns', 'exec', host, 'unshare', ...namespaces, 'sh', '-c', boot, 'sh', root, repository, process.execPath]
+    const command = [
+      'netns',
+      'exec',
+      host,
+      'unshare',
+      ...namespaces,
+      'sh',
+      '-c',
+      boot,
+      'sh',
+      root,
+      repository,
+      process.execPath,
+    ]
     const outside = spawn('ip', command, { stdio: ['ignore', 'pipe', 'inherit'] })
     life.onTestFinished(async () => {
       outside.kill('SIGKILL')
       if (outside.exitCode === null && outside.signalCode === null) await once(outside, 'exit')
     })
     // Before that, a command would run on this machine.
-    const failed = once(outside, 'exit').then(() => Promise.reject(new Error(`the system of ${name} did not start`)))
+    const failed = once(outside, 'exit').then(() =>
+      Promise.reject(new Error(`the system of ${name} did not start`)),
+    )
     await Promise.race([once(outside.stdout, 'data'), failed])
     const pid = await readFile(`/proc/${outside.pid}/task/${outside.pid}/children`, 'utf8')
     return new PbxServer(name, pid.trim())
@@ -94,13 +115,20 @@ export class PbxServer {
 
   /** Resolves with the output of a shell command, and rejects if it fails. */
   async run(command: string): Promise<string> {
-    const { stdout } = await execute('nsenter', ['--all', '--target', this.pid, 'sh', '-c', command], { env })
+    const { stdout } = await execute(
+      'nsenter',
+      ['--all', '--target', this.pid, 'sh', '-c', command],
+      { env },
+    )
     return stdout.trim()
   }
 
   /** Starts a program that runs until the server ends. */
   spawn(command: readonly string[]): ChildProcess {
-    return spawn('nsenter', ['--all', '--target', this.pid, ...command], { stdio: ['pipe', 'pipe', 'ignore'], env })
+    return spawn('nsenter', ['--all', '--target', this.pid, ...command], {
+      stdio: ['pipe', 'pipe', 'ignore'],
+      env,
+    })
   }
 
   async write(path: string, text: string): Promise<void> {
@@ -119,12 +147,16 @@ export class PbxServer {
         () => false,
       ),
     )
-    this.#manager = await Manager.connect(this.spawn(['bash', '-c', 'exec 3<>/dev/tcp/127.0.0.1/5038; cat <&3 & exec cat >&3']))
+    this.#manager = await Manager.connect(
+      this.spawn(['bash', '-c', 'exec 3<>/dev/tcp/127.0.0.1/5038; cat <&3 & exec cat >&3']),
+    )
   }
 
   /** Ends the process of Asterisk at once. A new one does not start beside it. */
   async killAsterisk(): Promise<void> {
-    await this.run('kill -9 $(cat /run/asterisk/asterisk.pid); while asterisk -rx "core show version"; do sleep 0.02; done >/dev/null 2>&1')
+    await this.run(
+      'kill -9 $(cat /run/asterisk/asterisk.pid); while asterisk -rx "core show version"; do sleep 0.02; done >/dev/null 2>&1',
+    )
   }
 
   /** The manager interface of Asterisk. */
@@ -145,7 +177,10 @@ export class PbxServer {
 
 const env = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', HOME: '/root' }
 
-/** Starts a server of each kind on one network. Asterisk runs on them, and Lampfield is installed but does not run. */
+/**
+ * Starts a server of each kind on one network. Asterisk runs on them, and Lampfield is installed
+ * but does not run.
+ */
 export async function startPbxServers(
   life: Lifetime,
   kinds: readonly Kind[],
@@ -154,17 +189,22 @@ export async function startPbxServers(
 ): Promise<PbxServer[]> {
   const program = (await bundle('src/cli/main.ts')).slice(repository.length)
   const roots: string[] = []
-  for (const { suite } of kinds) roots.push(process.env['ASTERISK_ROOT'] ?? (await debianWithAsterisk(suite)))
+  for (const { suite } of kinds)
+    roots.push(process.env['ASTERISK_ROOT'] ?? (await debianWithAsterisk(suite)))
   return Promise.all(
     kinds.map(async ({ files }, index) => {
       const name = `pbx${index + 1}`
       const server = await PbxServer.boot(life, hosts[index]!, roots[index]!, name)
-      await server.run(`hostname ${name}; mkdir -p /run/asterisk /etc/lampfield; chown asterisk: /run/asterisk`)
-      // As Debian's installer writes it. Asterisk looks up its own name at the start, and would wait half a minute for a name server.
+      await server.run(
+        `hostname ${name}; mkdir -p /run/asterisk /etc/lampfield; chown asterisk: /run/asterisk`,
+      )
+      // As Debian's installer writes it. Asterisk looks up its own name at the start, and would
+      // wait half a minute for a name server.
       await server.write('/etc/hosts', `127.0.0.1 localhost\n127.0.1.1 ${name}\n`)
       await server.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node /srv${program} "$@"\n`)
       await server.write('/usr/local/bin/systemctl', systemctl)
-      for (const [file, text] of Object.entries({ 'manager.conf': manager, ...files })) await server.write(`/etc/asterisk/${file}`, text)
+      for (const [file, text] of Object.entries({ 'manager.conf': manager, ...files }))
+        await server.write(`/etc/asterisk/${file}`, text)
       await server.run('chmod +x /usr/local/bin/*; chown -R asterisk: /etc/asterisk')
       if (startsAsterisk) await server.startAsterisk()
       return server

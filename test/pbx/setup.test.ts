@@ -1,4 +1,7 @@
-/** The setup on Asterisk as people configure it: it works, or it changes nothing and names the line to write. */
+/**
+ * The setup on Asterisk as people configure it: it works, or it changes nothing and names the line
+ * to write.
+ */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { statSync } from 'node:fs'
@@ -45,20 +48,27 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   async function write(files: Files): Promise<void> {
     for (const [name, content] of Object.entries(files)) {
       if (name.startsWith('../')) await server.run('mkdir /etc/lampfield')
-      await (content === undefined ? server.run(`rm /etc/asterisk/${name}`) : server.write(`/etc/asterisk/${name}`, content))
+      await (content === undefined
+        ? server.run(`rm /etc/asterisk/${name}`)
+        : server.write(`/etc/asterisk/${name}`, content))
     }
   }
   /** A server as Debian installs it, with these files, on which Lampfield has never run. */
   async function begin(files: Files): Promise<void> {
-    await server.run('systemctl stop; rm -rf /etc/asterisk /etc/lampfield; cp -a /var/tmp/asterisk /etc/; : >/var/log/asterisk/messages')
+    await server.run(
+      'systemctl stop; rm -rf /etc/asterisk /etc/lampfield; cp -a /var/tmp/asterisk /etc/; : >/var/log/asterisk/messages',
+    )
     await write({ 'pjsip.conf': udp + phones, ...files })
     await restartAsterisk()
   }
   /** The content, owner and mode of each file. */
   const filesNow = (): Promise<string> =>
-    server.run('cd /etc; for f in asterisk lampfield; do find $f -type f -exec md5sum {} + -printf "%p %u %m\\n"; done 2>/dev/null | sort')
+    server.run(
+      'cd /etc; for f in asterisk lampfield; do find $f -type f -exec md5sum {} + -printf "%p %u %m\\n"; done 2>/dev/null | sort',
+    )
   /** What a command prints, and its exit code. */
-  const attempt = (command: string): Promise<string> => server.run(`${command} 2>&1; echo "exit $?"`)
+  const attempt = (command: string): Promise<string> =>
+    server.run(`${command} 2>&1; echo "exit $?"`)
   const loaded = async (): Promise<string[]> =>
     `${await server.run('asterisk -rx "pjsip list endpoints"; asterisk -rx "pjsip show transports"')}\n`
       .split('\n')
@@ -76,10 +86,15 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
     }
   }
 
-  /** The setup connects, Asterisk restarts with all that it had, and --undo leaves the files as they were. */
+  /**
+   * The setup connects, Asterisk restarts with all that it had, and --undo leaves the files as they
+   * were.
+   */
   async function works(afterRestart = async (): Promise<void> => {}): Promise<void> {
     const [files, objects] = [await filesNow(), await loaded()]
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/Asterisk is connected[^]*exit 0$/)
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /Asterisk is connected[^]*exit 0$/,
+    )
     await statesFlow()
     expect(await attempt('lampfield asterisk status')).toMatch(/exit 0$/)
     await restartAsterisk()
@@ -105,14 +120,29 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
     ;[server, other] = (await startPbxServers(life, [plain, plain])) as [PbxServer, PbxServer]
     hasChanSip = (await server.console('module show like chan_sip')).includes('Running')
     await server.run('cp -a /etc/asterisk /var/tmp/')
-    await Promise.all([other.run('lampfield asterisk setup --yes'), once(server.spawn(['node', '-e', database]).stdout!, 'data')])
+    await Promise.all([
+      other.run('lampfield asterisk setup --yes'),
+      once(server.spawn(['node', '-e', database]).stdout!, 'data'),
+    ])
   })
 
   test.each<[string, Files]>([
-    ['a wildcard that includes its file', { 'pjsip.conf': `${udp}#include pjsip_*.conf\n`, 'pjsip_phones.conf': phones }],
-    ['Asterisk on the port of the node', { 'pjsip.conf': transport('udp', '0.0.0.0:5070') + phones }],
+    [
+      'a wildcard that includes its file',
+      { 'pjsip.conf': `${udp}#include pjsip_*.conf\n`, 'pjsip_phones.conf': phones },
+    ],
+    [
+      'Asterisk on the port of the node',
+      { 'pjsip.conf': transport('udp', '0.0.0.0:5070') + phones },
+    ],
     ['endpoints in a database', realtime()],
-    ['a database, and a password', { ...realtime(), '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n' }],
+    [
+      'a database, and a password',
+      {
+        ...realtime(),
+        '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
+      },
+    ],
     [
       'access lists, and a trunk for all addresses',
       {
@@ -128,7 +158,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
       'TCP only, and modules that are switched off',
       {
         'pjsip.conf': transport('tcp', '0.0.0.0', 'tcp') + phones,
-        'modules.conf': modules('autoload=yes', 'noload => res_pjsip_publish_asterisk.so', 'noload=res_pjsip_outbound_publish.so'),
+        'modules.conf': modules(
+          'autoload=yes',
+          'noload => res_pjsip_publish_asterisk.so',
+          'noload=res_pjsip_outbound_publish.so',
+        ),
       },
     ],
   ])('works with %s', async (_, files) => {
@@ -138,27 +172,41 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
 
   test.for<[string, Files]>([
     ['no pjsip.conf', { 'pjsip.conf': undefined }],
-    ['no module of pjsip', { 'pjsip.conf': '', 'modules.conf': modules('autoload=no', 'load=chan_sip.so', 'load=func_devstate.so') }],
+    [
+      'no module of pjsip',
+      {
+        'pjsip.conf': '',
+        'modules.conf': modules('autoload=no', 'load=chan_sip.so', 'load=func_devstate.so'),
+      },
+    ],
   ])('leaves port 5060 to chan_sip on a server with %s', async ([, files], { skip }) => {
     skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
     await begin(files)
     await works(async () => {
       expect(await server.console('pjsip show transports')).not.toContain(':5060')
-      expect(await server.run('ss -lun; cat /var/log/asterisk/messages')).toMatch(/^(?![^]*Failed to bind)[^]*0\.0\.0\.0:5060/)
+      expect(await server.run('ss -lun; cat /var/log/asterisk/messages')).toMatch(
+        /^(?![^]*Failed to bind)[^]*0\.0\.0\.0:5060/,
+      )
     })
   })
 
-  test('names a transport that would take the port of chan_sip at the next start', async ({ skip }) => {
+  test('names a transport that would take the port of chan_sip at the next start', async ({
+    skip,
+  }) => {
     skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
     await begin({ 'pjsip.conf': '' })
     await write({ 'pjsip.conf': `; New\n${udp}` })
-    await refuses(/\[udp\] at \/etc\/asterisk\/pjsip.conf:2 does not run, because port 5060 is taken/)
+    await refuses(
+      /\[udp\] at \/etc\/asterisk\/pjsip.conf:2 does not run, because port 5060 is taken/,
+    )
   })
 
   test('changes nothing while pjsip.conf would not bring back what runs', async () => {
     await begin({})
     await write({ 'pjsip.conf': `${udp}${phones}[101]\ntype=endpoint\n` })
-    await refuses(/\[101\] stands at \/etc\/asterisk\/pjsip.conf:8 and at \/etc\/asterisk\/pjsip.conf:9/)
+    await refuses(
+      /\[101\] stands at \/etc\/asterisk\/pjsip.conf:8 and at \/etc\/asterisk\/pjsip.conf:9/,
+    )
     await write({ 'pjsip.conf': `${udp}${phones}#include branch.conf\n` })
     await refuses(/pjsip.conf:9 includes branch.conf, which does not exist/)
     await write({ 'pjsip.conf': udp + phones.replace('[101]', ';[101]') })
@@ -173,17 +221,28 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
 
   test('finds a wrong line also where the console shortens the names of the endpoint and of the log', async () => {
     const endpoint = `${udp}[trunk-to-the-branch-office-in-frankfurt-am-main.sip.example.com]\ntype=endpoint\n`
-    await begin({ 'pjsip.conf': endpoint, 'logger.conf': '[logfiles]\nWarnings-and-errors.log => notice,warning,error\n' })
+    await begin({
+      'pjsip.conf': endpoint,
+      'logger.conf': '[logfiles]\nWarnings-and-errors.log => notice,warning,error\n',
+    })
     await write({ 'pjsip.conf': `${endpoint}direct_madia=no\n` })
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/gone after a restart[^]*direct_madia[^]*exit 1$/)
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /gone after a restart[^]*direct_madia[^]*exit 1$/,
+    )
   })
 
   test('names the lines that need a restart of Asterisk, and works with them', async () => {
     const anonymous = `${udp}[global]\ntype=global\nendpoint_identifier_order=username,anonymous,ip\n[anonymous]\ntype=endpoint\n`
-    const files = { ...realtime(), 'sorcery.conf': '[res_pjsip_outbound_publish]\noutbound-publish=realtime,ps_publishes\n' }
+    const files = {
+      ...realtime(),
+      'sorcery.conf': '[res_pjsip_outbound_publish]\noutbound-publish=realtime,ps_publishes\n',
+    }
     await begin({ ...files, 'pjsip.conf': anonymous })
     const output = await attempt('lampfield asterisk setup --yes')
-    const [, mapping] = /add "(.+)" to \[res_pjsip_outbound_publish\] of \/etc\/asterisk\/sorcery.conf/.exec(output) ?? []
+    const [, mapping] =
+      /add "(.+)" to \[res_pjsip_outbound_publish\] of \/etc\/asterisk\/sorcery.conf/.exec(
+        output,
+      ) ?? []
     const [, order] = /write "(.+)" at \/etc\/asterisk\/pjsip.conf:7/.exec(output) ?? []
     expect([mapping, order], output).not.toContain(undefined)
     await write({
@@ -196,19 +255,34 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   })
 
   test('shows its plan, asks, and says when it must run again', async () => {
-    await begin({ 'pjsip.conf': transport('udp', '10.77.0.1') + phones, 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
+    await begin({
+      'pjsip.conf': transport('udp', '10.77.0.1') + phones,
+      'voicemail.conf': '[general]\npollmailboxes=yes\n',
+    })
     const files = await filesNow()
-    expect(await attempt('lampfield asterisk setup --dry-run')).toMatch(/pjsip.conf: add "#tryinclude pjsip_lampfield.conf"[^]*exit 0$/)
-    expect(await attempt('echo n | lampfield asterisk setup')).toMatch(/Nothing was changed.\nexit 1$/)
+    expect(await attempt('lampfield asterisk setup --dry-run')).toMatch(
+      /pjsip.conf: add "#tryinclude pjsip_lampfield.conf"[^]*exit 0$/,
+    )
+    expect(await attempt('echo n | lampfield asterisk setup')).toMatch(
+      /Nothing was changed.\nexit 1$/,
+    )
     expect(await filesNow()).toBe(files)
-    expect(await attempt('yes | lampfield asterisk setup')).toMatch(/same voicemail storage[^]*lampfield invite\nexit 0$/)
+    expect(await attempt('yes | lampfield asterisk setup')).toMatch(
+      /same voicemail storage[^]*lampfield invite\nexit 0$/,
+    )
     expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
-    expect(await attempt('lampfield asterisk setup --dry-run')).toBe('No file needs a change.\nexit 0')
+    expect(await attempt('lampfield asterisk setup --dry-run')).toBe(
+      'No file needs a change.\nexit 0',
+    )
 
     await server.write('/var/tmp/provider', transport('provider', '127.0.0.5'))
-    await server.run('cd /etc/asterisk; cat pjsip.conf >>/var/tmp/provider; cat /var/tmp/provider >pjsip.conf')
+    await server.run(
+      'cd /etc/asterisk; cat pjsip.conf >>/var/tmp/provider; cat /var/tmp/provider >pjsip.conf',
+    )
     await restartAsterisk()
-    expect(await attempt('lampfield asterisk status')).toMatch(/"lampfield asterisk setup" must run again[^]*exit 1$/)
+    expect(await attempt('lampfield asterisk status')).toMatch(
+      /"lampfield asterisk setup" must run again[^]*exit 1$/,
+    )
     expect(await attempt('lampfield asterisk setup')).toMatch(/exit 0$/)
     await statesFlow()
     expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
@@ -217,15 +291,21 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   test('the status names an access list that was added later', async () => {
     await begin({})
     await server.run('lampfield asterisk setup --yes')
-    await server.run(`printf '[strict]\\ntype=acl\\ndeny=127.0.0.64/26\\n' >>/etc/asterisk/pjsip.conf`)
+    await server.run(
+      `printf '[strict]\\ntype=acl\\ndeny=127.0.0.64/26\\n' >>/etc/asterisk/pjsip.conf`,
+    )
     await server.console('module reload res_pjsip.so')
-    expect(await attempt('lampfield asterisk status')).toMatch(/pjsip.conf: add "permit=127.0.0.70" to \[strict\][^]*exit 1$/)
+    expect(await attempt('lampfield asterisk status')).toMatch(
+      /pjsip.conf: add "permit=127.0.0.70" to \[strict\][^]*exit 1$/,
+    )
   })
 
   test('mends a second reading of its file, and a node that has taken the port of Asterisk', async () => {
     await begin({})
     await server.run('lampfield asterisk setup --yes')
-    await write({ 'pjsip.conf': `${transport('udp', '0.0.0.0:5070')}${phones}#include pjsip_l*.conf\n#include pjsip_lampfield.conf\n` })
+    await write({
+      'pjsip.conf': `${transport('udp', '0.0.0.0:5070')}${phones}#include pjsip_l*.conf\n#include pjsip_lampfield.conf\n`,
+    })
     await restartAsterisk()
     expect(await loaded()).toEqual([])
     expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
@@ -236,34 +316,51 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
   test('writes no file of root that the user asterisk links to or includes, and follows the links of root', async () => {
     await begin({})
     const asAsterisk = (command: string): Promise<string> =>
-      server.run(`cd /etc/asterisk; setpriv --reuid asterisk --regid asterisk --clear-groups sh -c '${command}'`)
-    const target = (): Promise<string> => server.run('stat -c "%U %i" /opt/acl.conf; cat /opt/acl.conf')
+      server.run(
+        `cd /etc/asterisk; setpriv --reuid asterisk --regid asterisk --clear-groups sh -c '${command}'`,
+      )
+    const target = (): Promise<string> =>
+      server.run('stat -c "%U %i" /opt/acl.conf; cat /opt/acl.conf')
     await server.write('/opt/acl.conf', '[strict]\ntype=acl\ndeny=127.0.0.64/26\n')
     const before = await target()
     await asAsterisk('ln -s /opt/acl.conf pjsip_lampfield.conf')
     await refuses(/pjsip_lampfield.conf cannot be changed: a link .* leads to \/opt\/acl.conf/)
     await asAsterisk('rm pjsip_lampfield.conf; echo "#include /opt/acl.conf" >>pjsip.conf')
     await refuses(/\/opt\/acl.conf cannot be changed: .* add "permit=127.0.0.70" to \[strict\]/)
-    await asAsterisk('sed -i /acl.conf/d pjsip.conf; for end in new old; do ln -s /opt/acl.conf .pjsip.conf.$end; done')
-    expect(await attempt('lampfield asterisk setup --yes && lampfield asterisk setup --undo')).toMatch(/exit 0$/)
+    await asAsterisk(
+      'sed -i /acl.conf/d pjsip.conf; for end in new old; do ln -s /opt/acl.conf .pjsip.conf.$end; done',
+    )
+    expect(
+      await attempt('lampfield asterisk setup --yes && lampfield asterisk setup --undo'),
+    ).toMatch(/exit 0$/)
     expect(await target()).toBe(before)
 
     await server.run('cd /etc/asterisk; install -m 644 pjsip.conf /opt/; ln -sf /opt/pjsip.conf .')
     expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
-    expect(await server.run('readlink /etc/asterisk/pjsip.conf; cat /opt/pjsip.conf')).toMatch(/^\/opt[^]*include pjsip_lampfield.conf$/)
+    expect(await server.run('readlink /etc/asterisk/pjsip.conf; cat /opt/pjsip.conf')).toMatch(
+      /^\/opt[^]*include pjsip_lampfield.conf$/,
+    )
   })
 
   test('names the line for a pjsip.conf that it cannot change, leaves one alone that has it, and hides a password', async (t) => {
-    await begin({ '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n' })
+    await begin({
+      '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
+    })
     const file = '/etc/asterisk/pjsip.conf'
     await server.run(`chown root: ${file}; chmod 644 ${file}; mount --bind ${file} ${file}`)
     t.onTestFinished(async () => void (await server.run(`umount ${file}`)))
-    await refuses(/pjsip.conf cannot be changed: it is mounted as a single file.* add "#tryinclude pjsip_lampfield.conf"/)
-    await server.run(`echo '#include pjsip_lampfield.conf' >>${file}; mount -o remount,bind,ro ${file}`)
+    await refuses(
+      /pjsip.conf cannot be changed: it is mounted as a single file.* add "#tryinclude pjsip_lampfield.conf"/,
+    )
+    await server.run(
+      `echo '#include pjsip_lampfield.conf' >>${file}; mount -o remount,bind,ro ${file}`,
+    )
     // Release 0.4.1 left the file open to all.
     for (const before of ['true', 'chmod 644 /etc/asterisk/pjsip_lampfield.conf']) {
       expect(await attempt(`${before}; lampfield asterisk setup --yes`)).toMatch(/exit 0$/)
-      expect(await server.run('stat -c "%U %a" /etc/asterisk/pjsip_lampfield.conf')).toBe('asterisk 600')
+      expect(await server.run('stat -c "%U %a" /etc/asterisk/pjsip_lampfield.conf')).toBe(
+        'asterisk 600',
+      )
     }
     await statesFlow()
   })
@@ -274,16 +371,29 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
       'firewall.conf': '[strict]\ntype=acl\ndeny=127.0.0.64/26\n',
     })
     // Only an access control list lets Asterisk read the file.
-    const user = await server.run('cd /etc/asterisk; chown root: pjsip.conf; chmod 600 pjsip.conf; id -u asterisk')
+    const user = await server.run(
+      'cd /etc/asterisk; chown root: pjsip.conf; chmod 600 pjsip.conf; id -u asterisk',
+    )
     const outside = `/proc/${server.pid}/root/etc/asterisk/pjsip.conf`
     execFileSync('setfacl', ['-m', `user:${user}:r`, outside])
-    const attributes = (): string => execFileSync('getfacl', ['-np', outside], { encoding: 'utf8' }) + statSync(outside).mtimeMs
-    const now = async (): Promise<string[]> => [await filesNow(), await server.console('pjsip list endpoints'), attributes()]
+    const attributes = (): string =>
+      execFileSync('getfacl', ['-np', outside], { encoding: 'utf8' }) + statSync(outside).mtimeMs
+    const now = async (): Promise<string[]> => [
+      await filesNow(),
+      await server.console('pjsip list endpoints'),
+      attributes(),
+    ]
     const before = await now()
     const isRestored = async (): Promise<void> => expect(await now()).toEqual(before)
 
     const output = text(
-      server.spawn(['setsid', '--wait', 'sh', '-c', 'echo $$ >/var/tmp/pid; exec lampfield asterisk setup --yes']).stdout!,
+      server.spawn([
+        'setsid',
+        '--wait',
+        'sh',
+        '-c',
+        'echo $$ >/var/tmp/pid; exec lampfield asterisk setup --yes',
+      ]).stdout!,
     )
     await until(async () => (await server.console('pjsip list endpoints')).includes('lampfield'))
     // A terminal sends it to the whole group.

@@ -25,7 +25,9 @@ const office = (own: number, other: number): Kind => ({
       `[desk]\ntype = identify\nendpoint = ${desks[own]}\nmatch = 127.0.0.9\n` +
       endpoint(names[other]!, 'desks', `sip:10.77.0.${other + 1}`) +
       `[trunk]\ntype = identify\nendpoint = ${names[other]}\nmatch = 10.77.0.${other + 1}\n[global]\ntype = global\nendpoint_identifier_order = ip,username\n`,
-    'extensions.conf': example('values.md', '[desks]').replace('pbx1', names[own]!).replace('TOKEN =', `TOKEN = ${token}`),
+    'extensions.conf': example('values.md', '[desks]')
+      .replace('pbx1', names[own]!)
+      .replace('TOKEN =', `TOKEN = ${token}`),
   },
 })
 
@@ -35,8 +37,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
 
   beforeAll(async () => {
     ;[a, b] = (await startPbxServers(life, [office(0, 1), office(1, 0)])) as [PbxServer, PbxServer]
-    for (const server of [a, b]) await server.write('/etc/lampfield/lampfield.conf', example('values.md', 'http = '))
-    await b.run(`cd /etc/lampfield; echo '${token}' >token; chmod 600 token; echo 'http_token_file = token' >>lampfield.conf`)
+    for (const server of [a, b])
+      await server.write('/etc/lampfield/lampfield.conf', example('values.md', 'http = '))
+    await b.run(
+      `cd /etc/lampfield; echo '${token}' >token; chmod 600 token; echo 'http_token_file = token' >>lampfield.conf`,
+    )
     await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
   })
 
@@ -60,11 +65,17 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
     expect(await first.dial('*11104')).toBe(503)
     await a.run('systemctl start lampfield')
     await knows(a, '5002@köln.example.com')
-    await until(async () => (await a.manager.get('CURL(http://127.0.0.1:8090/db/desk/104)')) === '5002@köln.example.com')
+    await until(
+      async () =>
+        (await a.manager.get('CURL(http://127.0.0.1:8090/db/desk/104)')) ===
+        '5002@köln.example.com',
+    )
     await rings(first, second)
     await b.run('systemctl start lampfield')
     expect(await first.dial('*12104')).toBe(200)
-    await until(async () => (await b.run('lampfield check --others 1 || true')).includes('all agree'))
+    await until(async () =>
+      (await b.run('lampfield check --others 1 || true')).includes('all agree'),
+    )
     await knows(b, '')
     expect(await second.dial('104')).toBe(480)
   })
@@ -77,14 +88,22 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
   })
 
   test("a family is copied from Asterisk's database, and the console lists it as Asterisk does", async () => {
-    await a.run(`asterisk -rx 'database put cidname 5551234 "Smith: Jo"'; asterisk -rx 'database put cidname 007 +4930123'`)
+    await a.run(
+      `asterisk -rx 'database put cidname 5551234 "Smith: Jo"'; asterisk -rx 'database put cidname 007 +4930123'`,
+    )
     expect(await a.run(example('backup.md', 'asterisk -rx'))).toBe('imported 2 values')
-    expect(await a.run("lampfield -rx 'database show cidname'")).toBe(await a.run("asterisk -rx 'database show cidname'"))
+    expect(await a.run("lampfield -rx 'database show cidname'")).toBe(
+      await a.run("asterisk -rx 'database show cidname'"),
+    )
   })
 
   test('the lamp of a script that has died goes out, also if its node is killed meanwhile', async () => {
     const show = (state: string): Promise<void> =>
-      until(async () => (await a.device('Custom:backup')) === state && (await b.device('Custom:backup')) === state)
+      until(
+        async () =>
+          (await a.device('Custom:backup')) === state &&
+          (await b.device('Custom:backup')) === state,
+      )
     await a.run(`set -e\n${example('values.md', '--for 30s')}`)
     await show('INUSE')
     await a.run('lampfield set Custom:backup INUSE --for 3s')

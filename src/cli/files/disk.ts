@@ -1,7 +1,8 @@
 /**
- * Changes one file so that the change can be taken back. The caller is often root, and the directory often belongs to another user, who can
- * put a link in place of any name at any moment. So links are resolved here and not by the kernel, the directory is held open, and no step
- * follows a link or writes into a file that existed before.
+ * Changes one file so that the change can be taken back. The caller is often root, and the
+ * directory often belongs to another user, who can put a link in place of any name at any moment.
+ * So links are resolved here and not by the kernel, the directory is held open, and no step follows
+ * a link or writes into a file that existed before.
  */
 import { spawnSync } from 'node:child_process'
 import {
@@ -26,7 +27,10 @@ import {
 } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
 
-/** The content of a file with one character for each byte, since people write names in any encoding. Undefined if there is no such file. */
+/**
+ * The content of a file with one character for each byte, since people write names in any encoding.
+ * Undefined if there is no such file.
+ */
 export type Content = string | undefined
 
 /** An ID of -1 leaves the file to the caller. */
@@ -88,7 +92,10 @@ export function refusalOf(change: FileChange): string | undefined {
   }
 }
 
-/** Replaces, creates or deletes a file in one step, and adds to `steps` what it has done, also if it throws. */
+/**
+ * Replaces, creates or deletes a file in one step, and adds to `steps` what it has done, also if it
+ * throws.
+ */
 export function perform(change: FileChange, steps: Step[]): void {
   const { path, users } = locate(change)
   const { file, before, after, secret, model, keptAs } = change
@@ -99,12 +106,14 @@ export function perform(change: FileChange, steps: Step[]): void {
     const next = hidden(name, 'new')
     try {
       if (before === undefined) {
-        if (model === undefined || secret !== undefined) create(next, after, secret ?? { uid: -1, gid: -1, mode: 0o644 })
+        if (model === undefined || secret !== undefined)
+          create(next, after, secret ?? { uid: -1, gid: -1, mode: 0o644 })
         else withOpen(model, 0, (like) => create(next, after, like))
       } else {
         withOpen(name, O_NOFOLLOW, (old) => {
           // The plan can also have read another file, through a link that is gone now.
-          if (readFileSync(old, 'latin1') !== before) throw new Error(`${file} has changed meanwhile`)
+          if (readFileSync(old, 'latin1') !== before)
+            throw new Error(`${file} has changed meanwhile`)
           create(next, after, secret ?? old)
         })
         keep(name, hidden(name, 'old'))
@@ -116,11 +125,16 @@ export function perform(change: FileChange, steps: Step[]): void {
   })
   // A file that is deleted no longer shows who owns it.
   const later = (act: (name: string) => void) => (): void => inDirectory(path, [], act)
-  if (before === undefined) steps.push({ undo: later((name) => rmSync(name, { force: true })), commit: () => {} })
+  if (before === undefined)
+    steps.push({ undo: later((name) => rmSync(name, { force: true })), commit: () => {} })
   else {
     steps.push({
       undo: later((name) => renameSync(hidden(name, 'old'), name)),
-      commit: later((name) => (keptAs === undefined ? rmSync(hidden(name, 'old')) : renameSync(hidden(name, 'old'), name + keptAs))),
+      commit: later((name) =>
+        keptAs === undefined
+          ? rmSync(hidden(name, 'old'))
+          : renameSync(hidden(name, 'old'), name + keptAs),
+      ),
     })
   }
 }
@@ -128,11 +142,19 @@ export function perform(change: FileChange, steps: Step[]): void {
 /** Adds bits to the mode of a directory. */
 export function widenDirectory(directory: string, bits: number): void {
   const { path, users } = locate({ file: directory, after: '' })
-  inDirectory(join(path, 'any'), users, (_, descriptor) => fchmodSync(descriptor, fstatSync(descriptor).mode | bits))
+  inDirectory(join(path, 'any'), users, (_, descriptor) =>
+    fchmodSync(descriptor, fstatSync(descriptor).mode | bits),
+  )
 }
 
-/** The path without links, and the other users who have a say in where it leads. A link that is deleted is not followed. */
-function locate({ file, after, namedBy }: Pick<FileChange, 'file' | 'after' | 'namedBy'>): { path: string; users: number[] } {
+/**
+ * The path without links, and the other users who have a say in where it leads. A link that is
+ * deleted is not followed.
+ */
+function locate({ file, after, namedBy }: Pick<FileChange, 'file' | 'after' | 'namedBy'>): {
+  path: string
+  users: number[]
+} {
   const look = (name: string) => lstatSync(name, { bigint: true, throwIfNoEntry: false })
   const rest = resolve(file).split('/')
   const owners: number[] = []
@@ -143,28 +165,44 @@ function locate({ file, after, namedBy }: Pick<FileChange, 'file' | 'after' | 'n
     if (link?.isSymbolicLink() !== true || (rest.length === 0 && after === undefined)) continue
     const target = readlinkSync(path)
     const again = look(path)
-    if (again?.ino !== link.ino || again.ctimeNs !== link.ctimeNs) throw new Error(`${path} has changed meanwhile`)
+    if (again?.ino !== link.ino || again.ctimeNs !== link.ctimeNs)
+      throw new Error(`${path} has changed meanwhile`)
     if (owners.push(Number(link.uid)) > linksMax) throw new Error('its links form a loop')
     rest.unshift(...target.split('/'))
     path = target.startsWith('/') ? '/' : dirname(path)
   }
-  return { path, users: [...owners, namedBy ?? 0].filter((user) => user !== 0 && user !== process.getuid?.()) }
+  return {
+    path,
+    users: [...owners, namedBy ?? 0].filter((user) => user !== 0 && user !== process.getuid?.()),
+  }
 }
 
-/** Acts on a path without links, by a name that stays in its directory. Each of `users` must own the directory or the file. */
-function inDirectory(path: string, users: readonly number[], act: (name: string, directory: number) => void): void {
+/**
+ * Acts on a path without links, by a name that stays in its directory. Each of `users` must own the
+ * directory or the file.
+ */
+function inDirectory(
+  path: string,
+  users: readonly number[],
+  act: (name: string, directory: number) => void,
+): void {
   withOpen(dirname(path), O_DIRECTORY, (directory) => {
     const held = hasProc ? `/proc/self/fd/${directory}` : dirname(path)
-    if (hasProc && readlinkSync(held) !== dirname(path)) throw new Error(`${dirname(path)} has changed meanwhile`)
+    if (hasProc && readlinkSync(held) !== dirname(path))
+      throw new Error(`${dirname(path)} has changed meanwhile`)
     const name = join(held, basename(path))
     const owners = [fstatSync(directory).uid, lstatSync(name, { throwIfNoEntry: false })?.uid]
     const user = users.find((each) => !owners.includes(each))
     if (user !== undefined)
-      throw new Error(`a link or an #include of the user with ID ${user} leads to ${path}, which that user does not own`)
+      throw new Error(
+        `a link or an #include of the user with ID ${user} leads to ${path}, which that user does not own`,
+      )
     try {
       act(name, directory)
     } catch (error) {
-      throw Object.assign(error as Error, { message: (error as Error).message.replaceAll(held, dirname(path)) })
+      throw Object.assign(error as Error, {
+        message: (error as Error).message.replaceAll(held, dirname(path)),
+      })
     }
   })
 }
@@ -183,9 +221,16 @@ function create(name: string, content: string, like: number | Rights): void {
   rmSync(name, { force: true })
   const file = openSync(name, 'wx', 0o600)
   try {
-    // Node.js has no call for access control lists and security labels. Without GNU cp, the file gets only owner and mode.
+    // Node.js has no call for access control lists and security labels. Without GNU cp, the file
+    // gets only owner and mode.
     if (typeof like === 'number' && hasProc) {
-      const args = ['--attributes-only', '--preserve=all', '--dereference', '/proc/self/fd/3', '/proc/self/fd/4']
+      const args = [
+        '--attributes-only',
+        '--preserve=all',
+        '--dereference',
+        '/proc/self/fd/3',
+        '/proc/self/fd/4',
+      ]
       spawnSync('cp', args, { stdio: ['ignore', 'ignore', 'ignore', like, file] })
     }
     const { uid, gid, mode } = typeof like === 'number' ? fstatSync(like) : like
@@ -197,7 +242,10 @@ function create(name: string, content: string, like: number | Rights): void {
   }
 }
 
-/** Gives a file a second name. On a file system without hard links, it lacks the first one for a moment. */
+/**
+ * Gives a file a second name. On a file system without hard links, it lacks the first one for a
+ * moment.
+ */
 function keep(name: string, second: string): void {
   rmSync(second, { force: true })
   try {
@@ -208,12 +256,17 @@ function keep(name: string, second: string): void {
 }
 
 /** No wildcard of an #include matches a hidden file. */
-const hidden = (name: string, ending: string): string => join(dirname(name), `.${basename(name)}.${ending}`)
+const hidden = (name: string, ending: string): string =>
+  join(dirname(name), `.${basename(name)}.${ending}`)
 
 const mountOf = (file: number): string | undefined =>
   hasProc ? /^mnt_id:.*/m.exec(readFileSync(`/proc/self/fdinfo/${file}`, 'utf8'))?.[0] : undefined
 
-function withOpen<Result>(path: string, flags: number, use: (descriptor: number) => Result): Result {
+function withOpen<Result>(
+  path: string,
+  flags: number,
+  use: (descriptor: number) => Result,
+): Result {
   // A named pipe would block.
   const descriptor = openSync(path, O_RDONLY | O_NONBLOCK | flags)
   try {
@@ -226,5 +279,8 @@ function withOpen<Result>(path: string, flags: number, use: (descriptor: number)
 /** Whether all users can read a file, or its reader cannot. */
 export function lacksRights(file: string, reader: Rights): boolean {
   const { uid, gid, mode } = statSync(file)
-  return (mode & 0o007) !== 0 || !(reader.uid === -1 || uid === reader.uid || (gid === reader.gid && (mode & 0o040) !== 0))
+  return (
+    (mode & 0o007) !== 0 ||
+    !(reader.uid === -1 || uid === reader.uid || (gid === reader.gid && (mode & 0o040) !== 0))
+  )
 }

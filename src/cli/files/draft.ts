@@ -1,8 +1,18 @@
-/** Files as they will be after a command. Its plan is written into a draft and checked there, before anything on the disk changes. */
+/**
+ * Files as they will be after a command. Its plan is written into a draft and checked there, before
+ * anything on the disk changes.
+ */
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { basename, dirname } from 'node:path'
 import { decodeText } from '../../control/text-file.ts'
-import { lacksRights, perform, refusalOf, type Content, type FileChange, type Step } from './disk.ts'
+import {
+  lacksRights,
+  perform,
+  refusalOf,
+  type Content,
+  type FileChange,
+  type Step,
+} from './disk.ts'
 
 export interface Change extends FileChange {
   /** What changes and why, for the administrator. */
@@ -12,13 +22,17 @@ export interface Change extends FileChange {
 /** The content that a text has in UTF-8. */
 export const inUtf8 = (text: string): string => Buffer.from(text).toString('latin1')
 
-const isFile = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isFile() === true
+const isFile = (path: string): boolean =>
+  statSync(path, { throwIfNoEntry: false })?.isFile() === true
 
 export class Draft {
   readonly #changes = new Map<string, Change>()
   /** Each file is read once, so that a change follows from exactly the content that it replaces. */
   readonly #found = new Map<string, Content>()
-  /** A new file beside these gets the attributes of the first that exists, so that Asterisk can read it and others cannot. */
+  /**
+   * A new file beside these gets the attributes of the first that exists, so that Asterisk can read
+   * it and others cannot.
+   */
   readonly #models: readonly string[]
   readonly #steps: Step[] = []
 
@@ -26,10 +40,15 @@ export class Draft {
     this.#models = models
   }
 
-  /** Asterisk does not load a file that includes a missing one. So new files come first, and files are deleted last. */
+  /**
+   * Asterisk does not load a file that includes a missing one. So new files come first, and files
+   * are deleted last.
+   */
   get changes(): Change[] {
-    const rankOf = ({ before, after }: Change): number => (before === undefined ? 0 : after === undefined ? 2 : 1)
-    const isNeeded = ({ before, after, secret }: Change): boolean => before !== after || (secret !== undefined && after !== undefined)
+    const rankOf = ({ before, after }: Change): number =>
+      before === undefined ? 0 : after === undefined ? 2 : 1
+    const isNeeded = ({ before, after, secret }: Change): boolean =>
+      before !== after || (secret !== undefined && after !== undefined)
     return [...this.#changes.values()].filter(isNeeded).sort((a, b) => rankOf(a) - rankOf(b))
   }
 
@@ -38,14 +57,17 @@ export class Draft {
     return this.changes.flatMap((change) => {
       const refusal = refusalOf(change)
       const remedy = `Remove the cause, or make the change yourself: ${change.reasons.join('; ')}`
-      return refusal === undefined ? [] : [`${change.file} cannot be changed: ${refusal}. ${remedy}.`]
+      return refusal === undefined
+        ? []
+        : [`${change.file} cannot be changed: ${refusal}. ${remedy}.`]
     })
   }
 
   read(file: string): Content {
     const change = this.#changes.get(file)
     if (change !== undefined) return change.after
-    if (!this.#found.has(file)) this.#found.set(file, isFile(file) ? readFileSync(file, 'latin1') : undefined)
+    if (!this.#found.has(file))
+      this.#found.set(file, isFile(file) ? readFileSync(file, 'latin1') : undefined)
     return this.#found.get(file)
   }
 
@@ -57,22 +79,53 @@ export class Draft {
 
   /** The names in a directory, sorted. */
   list(directory: string): string[] {
-    const planned = [...this.#changes.keys()].filter((file) => dirname(file) === directory).map((file) => basename(file))
-    const present = statSync(directory, { throwIfNoEntry: false })?.isDirectory() === true ? readdirSync(directory) : []
+    const planned = [...this.#changes.keys()]
+      .filter((file) => dirname(file) === directory)
+      .map((file) => basename(file))
+    const present =
+      statSync(directory, { throwIfNoEntry: false })?.isDirectory() === true
+        ? readdirSync(directory)
+        : []
     return [...new Set([...present, ...planned])].sort()
   }
 
-  /** Without content, the file is deleted. A secret with wrong rights is written again, also with the same content. */
-  write(file: string, after: Content, reason: string, options: Pick<FileChange, 'secret' | 'namedBy' | 'keptAs'> = {}): void {
+  /**
+   * Without content, the file is deleted. A secret with wrong rights is written again, also with
+   * the same content.
+   */
+  write(
+    file: string,
+    after: Content,
+    reason: string,
+    options: Pick<FileChange, 'secret' | 'namedBy' | 'keptAs'> = {},
+  ): void {
     const isSame = after === this.read(file)
     const earlier = this.#changes.get(file)
-    if (isSame && (earlier !== undefined || options.secret === undefined || !lacksRights(file, options.secret))) return
-    const reasons = new Set([...(earlier?.reasons ?? []), isSame ? 'keep other users from reading it' : reason])
+    if (
+      isSame &&
+      (earlier !== undefined || options.secret === undefined || !lacksRights(file, options.secret))
+    )
+      return
+    const reasons = new Set([
+      ...(earlier?.reasons ?? []),
+      isSame ? 'keep other users from reading it' : reason,
+    ])
     const model = this.#models.find((each) => dirname(each) === dirname(file) && isFile(each))
-    this.#changes.set(file, { ...earlier, ...options, file, before: this.#found.get(file), after, model, reasons: [...reasons] })
+    this.#changes.set(file, {
+      ...earlier,
+      ...options,
+      file,
+      before: this.#found.get(file),
+      after,
+      model,
+      reasons: [...reasons],
+    })
   }
 
-  /** Writes the changes to the disk. Asterisk could start after each step. `commit` or `restore` must follow. */
+  /**
+   * Writes the changes to the disk. Asterisk could start after each step. `commit` or `restore`
+   * must follow.
+   */
   apply(): void {
     for (const change of this.changes) perform(change, this.#steps)
   }

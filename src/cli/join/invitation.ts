@@ -1,4 +1,7 @@
-/** The line that `lampfield invite` prints: all that a server needs to join a cluster, in a form that survives mail and chat. */
+/**
+ * The line that `lampfield invite` prints: all that a server needs to join a cluster, in a form
+ * that survives mail and chat.
+ */
 import { hash } from 'node:crypto'
 import { invalid } from '../../model/error.ts'
 
@@ -12,7 +15,10 @@ export interface Invitation {
 }
 
 const keyBytes = 32
-/** The number of the format, the content, and its checksum. They are hexadecimal, so that no program takes a part for markup or a flag. */
+/**
+ * The number of the format, the content, and its checksum. They are hexadecimal, so that no program
+ * takes a part for markup or a flag.
+ */
 const linePattern = /lampfield\.(\d+)\.([0-9a-f]+)\.([0-9a-f]{8})/
 const checksumOf = (content: string): string => hash('sha256', content).slice(0, 8)
 
@@ -21,9 +27,11 @@ const unwrapped = (text: string): string => text.replaceAll(/[\s\p{Cf}>|=\\\0]/g
 
 /** The content is the number of keys, the keys, and the rest as JSON. */
 export function lineOf({ cluster, keys, peers, latest }: Invitation): string {
-  const content = Buffer.concat([Uint8Array.of(keys.length), ...keys, Buffer.from(JSON.stringify([cluster, peers, latest]))]).toString(
-    'hex',
-  )
+  const content = Buffer.concat([
+    Uint8Array.of(keys.length),
+    ...keys,
+    Buffer.from(JSON.stringify([cluster, peers, latest])),
+  ]).toString('hex')
   return `lampfield.1.${content}.${checksumOf(content)}`
 }
 
@@ -33,21 +41,33 @@ export const hasLine = (text: string): boolean => linePattern.test(unwrapped(tex
 /** Finds the line in a text. Its errors do not repeat the text, which is a secret. */
 export function readInvitation(text: string): Invitation {
   const [, format, content = '', checksum] = linePattern.exec(unwrapped(text)) ?? []
-  const remedy = 'nothing was changed. Copy the whole line that "lampfield invite" prints on a server of the cluster'
-  if (!unwrapped(text).includes('lampfield.')) throw invalid(`this is not an invitation, and ${remedy}`)
+  const remedy =
+    'nothing was changed. Copy the whole line that "lampfield invite" prints on a server of the cluster'
+  if (!unwrapped(text).includes('lampfield.'))
+    throw invalid(`this is not an invitation, and ${remedy}`)
   const damaged = invalid(`the invitation is damaged or incomplete, and ${remedy}`)
   if (checksum !== checksumOf(content)) throw damaged
-  if (format !== '1') throw invalid('the invitation is from a newer Lampfield, and nothing was changed. Upgrade this server first')
+  if (format !== '1')
+    throw invalid(
+      'the invitation is from a newer Lampfield, and nothing was changed. Upgrade this server first',
+    )
   const bytes = Buffer.from(content, 'hex')
   const keys = Array.from(
     { length: bytes[0] ?? 0 },
     (_, index) => new Uint8Array(bytes.subarray(1 + index * keyBytes).subarray(0, keyBytes)),
   )
   try {
-    const [cluster, peers, latest] = JSON.parse(bytes.subarray(1 + keys.length * keyBytes).toString()) as [string, string[], string[]]
+    const [cluster, peers, latest] = JSON.parse(
+      bytes.subarray(1 + keys.length * keyBytes).toString(),
+    ) as [string, string[], string[]]
     // Each of them becomes a part of one line of the configuration.
-    const isText = (value: unknown): boolean => typeof value === 'string' && /^[^\p{Cc}]+$/u.test(value)
-    if (keys.length > 0 && [cluster, ...peers, ...latest].every(isText) && [peers, latest].every(Array.isArray))
+    const isText = (value: unknown): boolean =>
+      typeof value === 'string' && /^[^\p{Cc}]+$/u.test(value)
+    if (
+      keys.length > 0 &&
+      [cluster, ...peers, ...latest].every(isText) &&
+      [peers, latest].every(Array.isArray)
+    )
       return { cluster, keys, peers, latest }
   } catch {
     // It is damaged.

@@ -12,7 +12,12 @@ import type { Member } from '../../control/schemas.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
 import { readClusterKeys } from '../cluster-key.ts'
 import type { Call } from '../commands.ts'
-import { configurationFile, faultsError, readConfiguration, systemConfFile } from '../configuration.ts'
+import {
+  configurationFile,
+  faultsError,
+  readConfiguration,
+  systemConfFile,
+} from '../configuration.ts'
 import type { Terminal } from '../terminal.ts'
 import { writeClusterConf } from './cluster-conf.ts'
 import { hasLine, lineOf, readInvitation, type Invitation } from './invitation.ts'
@@ -21,7 +26,10 @@ import { hasLine, lineOf, readInvitation, type Invitation } from './invitation.t
 const peersMax = 8
 /** Far more than a mail with an invitation. */
 const inputMaxCharacters = 100_000
-/** A reason for standing alone is final only after some time, because a slow link takes long for a handshake. */
+/**
+ * A reason for standing alone is final only after some time, because a slow link takes long for a
+ * handshake.
+ */
 const meetMs = { withReason: 15_000, most: 45_000 }
 
 /** Prints the line, and everything else on standard error. */
@@ -31,7 +39,11 @@ export async function invite(call: Call): Promise<boolean> {
   const configuration = readConfiguration(options, terminal.env)
   if (configuration.faults.length > 0) throw faultsError(configuration)
   const named = options['address'] === undefined ? [] : [parsePeer(options['address'])]
-  const [node, members, views] = await Promise.all([client.node(), client.members(), client.settings()])
+  const [node, members, views] = await Promise.all([
+    client.node(),
+    client.members(),
+    client.settings(),
+  ])
   const settingOf = (name: string) => views.find((view) => view.name === name)!
   const listOf = (name: string): string[] =>
     String(settingOf(name).value)
@@ -39,7 +51,8 @@ export async function invite(call: Call): Promise<boolean> {
       .filter((word) => word !== '' && word !== 'none')
   const { value, source } = settingOf('key_file')
   const keys =
-    configuration.settings.general.keyFile ?? (node.keyed ? readClusterKeys(resolve(dirname(source), String(value))) : [randomBytes(32)])
+    configuration.settings.general.keyFile ??
+    (node.keyed ? readClusterKeys(resolve(dirname(source), String(value))) : [randomBytes(32)])
   const others = members.filter(isOther)
   const addresses = [
     ...named,
@@ -55,8 +68,12 @@ export async function invite(call: Call): Promise<boolean> {
     for (const sentence of write(call, { ...invitation, peers: [] })) say(sentence)
     if (!(await restart(call, invitation))) say('Restart the node now, so that it uses the key.')
   }
-  say(`Run "lampfield join" on each other server, and paste this line. It has the cluster key: keep it secret.`)
-  say(`They connect to ${peers.join(', ')}. If they reach this server by another address, add it with --address.`)
+  say(
+    `Run "lampfield join" on each other server, and paste this line. It has the cluster key: keep it secret.`,
+  )
+  say(
+    `They connect to ${peers.join(', ')}. If they reach this server by another address, add it with --address.`,
+  )
   terminal.stdout.write(`${lineOf(invitation)}\n`)
   return true
 }
@@ -64,11 +81,21 @@ export async function invite(call: Call): Promise<boolean> {
 export async function join(call: Call): Promise<boolean> {
   const { args, options, terminal, client } = call
   const say = (text: string): void => void terminal.stdout.write(`${text}\n`)
-  const invitation = readInvitation(args.length > 0 && args[0] !== '-' ? args.join('') : await readLine(terminal))
+  const invitation = readInvitation(
+    args.length > 0 && args[0] !== '-' ? args.join('') : await readLine(terminal),
+  )
   const { keyFile: keys } = readConfiguration(options, terminal.env).settings.general
-  const isAnother = keys?.every((key) => !invitation.keys.some((invited) => isDeepStrictEqual(invited, key))) === true
+  const isAnother =
+    keys?.every((key) => !invitation.keys.some((invited) => isDeepStrictEqual(invited, key))) ===
+    true
   const others = isAnother ? (await client.members().catch(() => [])).filter(isOther) : []
-  if (others.length > 0 && !(await agrees(call, `This server shares states with ${namesOf(others)} under another key. Leave them?`)))
+  if (
+    others.length > 0 &&
+    !(await agrees(
+      call,
+      `This server shares states with ${namesOf(others)} under another key. Leave them?`,
+    ))
+  )
     return false
   for (const sentence of write(call, invitation)) say(sentence)
   if (!(await restart(call, invitation))) {
@@ -76,7 +103,8 @@ export async function join(call: Call): Promise<boolean> {
     return true
   }
   const { met, reasons } = await meet(client)
-  if (met.length > 0) say(`This server has joined the cluster ${invitation.cluster}, and met ${namesOf(met)}.`)
+  if (met.length > 0)
+    say(`This server has joined the cluster ${invitation.cluster}, and met ${namesOf(met)}.`)
   else {
     say(`This server has met no other one. It goes on trying ${invitation.peers.join(', ')}.`)
     for (const reason of reasons) say(reason)
@@ -87,18 +115,30 @@ export async function join(call: Call): Promise<boolean> {
 const isOther = ({ status }: Member): boolean => status === 'alive' || status === 'suspect'
 const namesOf = (members: readonly Member[]): string => members.map(({ name }) => name).join(', ')
 
-/** One address for each host, IPv4 first. The bridges of containers and virtual machines lead to no other server. */
+/**
+ * One address for each host, IPv4 first. The bridges of containers and virtual machines lead to no
+ * other server.
+ */
 function reachable(addresses: readonly string[]): string[] {
-  const bridges = Object.entries(networkInterfaces()).filter(([name]) => /^(docker|podman|virbr|cni|br-[0-9a-f]{12})/.test(name))
-  const isBridge = (address: string): boolean => bridges.some(([, infos]) => infos?.some((info) => info.address === hostOf(address)))
+  const bridges = Object.entries(networkInterfaces()).filter(([name]) =>
+    /^(docker|podman|virbr|cni|br-[0-9a-f]{12})/.test(name),
+  )
+  const isBridge = (address: string): boolean =>
+    bridges.some(([, infos]) => infos?.some((info) => info.address === hostOf(address)))
   const sorted = addresses.toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
-  const first = sorted.filter((address, index) => index === 0 || hostOf(sorted[index - 1]!) !== hostOf(address))
+  const first = sorted.filter(
+    (address, index) => index === 0 || hostOf(sorted[index - 1]!) !== hostOf(address),
+  )
   const outside = first.filter((address) => !isLoopback(address) && !isBridge(address))
   return outside.length > 0 ? outside : first
 }
 
 function write({ options, terminal, client }: Call, invitation: Invitation): string[] {
-  return writeClusterConf(configurationFile(options, terminal.env), client.dataDirectory, invitation)
+  return writeClusterConf(
+    configurationFile(options, terminal.env),
+    client.dataDirectory,
+    invitation,
+  )
 }
 
 /** Reads until the end of the invitation, so that a person need not type Ctrl-D. */
@@ -107,14 +147,24 @@ async function readLine({ stdin, stderr }: Terminal): Promise<string> {
   let text = ''
   const add = (part: unknown, done: () => void): void => {
     text += String(part)
-    if (text.length > inputMaxCharacters || hasLine(text) || (stdin.isTTY === true && /\S\s*\n\s*\n$/.test(text))) done()
+    if (
+      text.length > inputMaxCharacters ||
+      hasLine(text) ||
+      (stdin.isTTY === true && /\S\s*\n\s*\n$/.test(text))
+    )
+      done()
   }
-  await new Promise<void>((resolve) => stdin.on('data', (part) => add(part, resolve)).on('end', resolve))
+  await new Promise<void>((resolve) =>
+    stdin.on('data', (part) => add(part, resolve)).on('end', resolve),
+  )
   stdin.removeAllListeners('data').pause()
   return text
 }
 
-async function agrees({ options, terminal: { stdin, stderr } }: Call, question: string): Promise<boolean> {
+async function agrees(
+  { options, terminal: { stdin, stderr } }: Call,
+  question: string,
+): Promise<boolean> {
   if (options['yes'] !== undefined) return true
   stderr.write(`${question} [y/n] `)
   let isYes = false
@@ -131,12 +181,23 @@ async function agrees({ options, terminal: { stdin, stderr } }: Call, question: 
 }
 
 /** Restarts the node if it is that of the service. Resolves with false if a person must do so. */
-async function restart({ options, terminal, client }: Call, { cluster }: Invitation): Promise<boolean> {
-  const systemctl = async (...args: readonly string[]): Promise<string> => (await promisify(execFile)('systemctl', args)).stdout
-  const service = await systemctl('show', '--property=LoadState,MainPID', 'lampfield').catch(() => '')
+async function restart(
+  { options, terminal, client }: Call,
+  { cluster }: Invitation,
+): Promise<boolean> {
+  const systemctl = async (...args: readonly string[]): Promise<string> =>
+    (await promisify(execFile)('systemctl', args)).stdout
+  const service = await systemctl('show', '--property=LoadState,MainPID', 'lampfield').catch(
+    () => '',
+  )
   const running = await client.node().catch(() => undefined)
-  const isUsual = options['dataDir'] === undefined && configurationFile(options, terminal.env) === systemConfFile
-  if (running === undefined ? !(isUsual && service.includes('LoadState=loaded')) : !service.includes(`MainPID=${running.pid}\n`))
+  const isUsual =
+    options['dataDir'] === undefined && configurationFile(options, terminal.env) === systemConfFile
+  if (
+    running === undefined
+      ? !(isUsual && service.includes('LoadState=loaded'))
+      : !service.includes(`MainPID=${running.pid}\n`)
+  )
     return false
   await systemctl('restart', 'lampfield').catch((cause: unknown) => {
     throw new LampfieldError(
@@ -147,10 +208,13 @@ async function restart({ options, terminal, client }: Call, { cluster }: Invitat
   })
   // An older systemd does not wait until the node answers.
   const endMs = Date.now() + meetMs.most
-  while (Date.now() < endMs && (await client.node().catch(() => undefined)) === undefined) await setTimeout(250)
+  while (Date.now() < endMs && (await client.node().catch(() => undefined)) === undefined)
+    await setTimeout(250)
   const node = await client.node()
   if (node.keyed && node.cluster === cluster) return true
-  throw invalid('the node does not use the new settings, because a flag or a variable overrides them: "lampfield settings" shows which')
+  throw invalid(
+    'the node does not use the new settings, because a flag or a variable overrides them: "lampfield settings" shows which',
+  )
 }
 
 /** Waits until the node has the states of all servers that it hears of, or stands alone. */
@@ -158,7 +222,8 @@ async function meet(client: ControlClient): Promise<{ met: Member[]; reasons: re
   for (let [startedAt, before] = [Date.now(), 0]; ; await setTimeout(1000)) {
     const [self, ...others] = await client.members()
     const met = others.filter((other) => isOther(other) && other.complete)
-    const isOver = Date.now() - startedAt > (self!.alarms.length > 0 ? meetMs.withReason : meetMs.most)
+    const isOver =
+      Date.now() - startedAt > (self!.alarms.length > 0 ? meetMs.withReason : meetMs.most)
     if (isOver || (met.length > 0 && met.length === before)) return { met, reasons: self!.alarms }
     before = met.length
   }

@@ -1,6 +1,7 @@
 /**
- * Reads a configuration file as Asterisk will at its next start: with includes, wildcards, templates and comments. A running Asterisk cannot
- * tell this, because it keeps its old objects when a file is wrong.
+ * Reads a configuration file as Asterisk will at its next start: with includes, wildcards,
+ * templates and comments. A running Asterisk cannot tell this, because it keeps its old objects
+ * when a file is wrong.
  */
 import { join, resolve } from 'node:path'
 import type { Draft } from '../files/draft.ts'
@@ -52,7 +53,9 @@ export const sectionsOfType = ({ sections }: AsteriskConf, type: string): Sectio
 
 /** The lines of all sections with this name. */
 export const variablesIn = ({ sections }: AsteriskConf, name: string): Variable[] =>
-  sections.filter((section) => section.name.toLowerCase() === name).flatMap(({ variables }) => variables)
+  sections
+    .filter((section) => section.name.toLowerCase() === name)
+    .flatMap(({ variables }) => variables)
 
 export const isTrue = (value = ''): boolean => /^(yes|true|y|t|1|on)$/i.test(value)
 
@@ -68,14 +71,19 @@ export function readAsteriskConf(draft: Draft, directory: string, name: string):
   function begin(title: string, options: readonly string[], place: Place): Section {
     const named = (wanted: string): Section[] => byName.get(wanted.toLowerCase()) ?? []
     const lacks = (what: string): void => {
-      if (isComplete) faults.push(`${placeText(place)} needs a section [${what}] above it: add that section, or remove this one.`)
+      if (isComplete)
+        faults.push(
+          `${placeText(place)} needs a section [${what}] above it: add that section, or remove this one.`,
+        )
     }
     const section: Section = { name: title, place, end: place, variables: [] }
     for (const option of options) {
       if (option === '!') templates.add(section)
       else if (option.startsWith('+')) {
         const [, type] = /\btype=\^?([\w-]+)/.exec(option) ?? []
-        const earlier = named(title).find((each) => type === undefined || variableOf(each, 'type')?.value === type)
+        const earlier = named(title).find(
+          (each) => type === undefined || variableOf(each, 'type')?.value === type,
+        )
         if (earlier !== undefined) return earlier
         lacks(title)
       } else {
@@ -92,7 +100,9 @@ export function readAsteriskConf(draft: Draft, directory: string, name: string):
   function include(verb: string, pattern: string, place: Place, chain: readonly string[]): void {
     const found = matches(draft, resolve(directory, pattern))
     if (found.length === 0 && verb === 'include')
-      faults.push(`${placeText(place)} includes ${pattern}, which does not exist: create the file, or remove the line.`)
+      faults.push(
+        `${placeText(place)} includes ${pattern}, which does not exist: create the file, or remove the line.`,
+      )
     else if (found.some((file) => chain.includes(file)))
       faults.push(`${placeText(place)} includes a file that includes it again: remove the line.`)
     else for (const file of found) read(file, chain)
@@ -108,18 +118,26 @@ export function readAsteriskConf(draft: Draft, directory: string, name: string):
       const [, verb = '', pattern = ''] = /^#(\S+)\s+["<]?(.*?)[">]?$/.exec(text) ?? []
       const [, key, value = ''] = /^([^#[][^=]*?)\s*=>?\s*(.*)$/s.exec(text) ?? []
       if (title !== undefined) section = begin(title, options?.split(',') ?? [], place)
-      else if (/^(try)?include$/i.test(verb)) include(verb.toLowerCase(), pattern, place, [...chain, file])
+      else if (/^(try)?include$/i.test(verb))
+        include(verb.toLowerCase(), pattern, place, [...chain, file])
       else if (verb.toLowerCase() === 'exec') isComplete = false
-      else if (text.startsWith('[')) faults.push(`${placeText(place)} lacks the "]" after the name of the section: add it.`)
+      else if (text.startsWith('['))
+        faults.push(`${placeText(place)} lacks the "]" after the name of the section: add it.`)
       else if (key !== undefined && section !== undefined) {
         section.variables.push({ name: key.toLowerCase(), written: key, value, place })
         section.end = place
-      } else if (key !== undefined && isComplete) faults.push(`${placeText(place)} belongs to no section: write the section above it.`)
+      } else if (key !== undefined && isComplete)
+        faults.push(`${placeText(place)} belongs to no section: write the section above it.`)
     }
   }
 
   if (draft.read(join(directory, name)) !== undefined) read(join(directory, name), [])
-  return { sections: sections.filter((section) => !templates.has(section)), files, faults, isComplete }
+  return {
+    sections: sections.filter((section) => !templates.has(section)),
+    files,
+    faults,
+    isComplete,
+  }
 }
 
 /** The lines of a file, trimmed. Block comments nest. */
@@ -147,7 +165,10 @@ function matches(draft: Draft, pattern: string): string[] {
   for (const part of pattern.split('/').slice(1)) {
     const wildcard = /[*?[{]/.test(part) ? wildcardOf(part) : undefined
     paths = paths.flatMap((path) =>
-      (wildcard === undefined ? [part] : draft.list(path).filter((name) => wildcard.test(name))).map((name) => join(path, name)),
+      (wildcard === undefined
+        ? [part]
+        : draft.list(path).filter((name) => wildcard.test(name))
+      ).map((name) => join(path, name)),
     )
   }
   return paths.filter((path) => draft.read(path) !== undefined)
@@ -157,7 +178,9 @@ function wildcardOf(pattern: string): RegExp {
   const escaped = (text: string): string => text.replaceAll(/[^\w,]/g, '\\$&')
   const source = pattern.replaceAll(/\[!?[\w-]+\]|\{[^}]*\}|./g, (part) => {
     if (part.length === 1) return { '*': '.*', '?': '.' }[part] ?? escaped(part)
-    return part.startsWith('[') ? part.replace('!', '^') : `(${escaped(part.slice(1, -1)).replaceAll(',', '|')})`
+    return part.startsWith('[')
+      ? part.replace('!', '^')
+      : `(${escaped(part.slice(1, -1)).replaceAll(',', '|')})`
   })
   return new RegExp(`^${pattern.startsWith('.') ? '' : '(?!\\.)'}${source}$`)
 }

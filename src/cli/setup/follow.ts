@@ -1,4 +1,7 @@
-/** What the setup adds for the setting `follow`: a password between node and Asterisk, and on plain Asterisk the dialplan. */
+/**
+ * What the setup adds for the setting `follow`: a password between node and Asterisk, and on plain
+ * Asterisk the dialplan.
+ */
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -10,8 +13,13 @@ import type { Site } from './site.ts'
 
 const passwordFileOf = (node: NodeConf): string => join(dirname(node.file), 'asterisk.password')
 
-/** Returns the settings of the node afterwards, and their lines for [asterisk] of lampfield.conf. */
-export function planPassword(site: Site, node: NodeConf): readonly [AsteriskSettings, (readonly [key: string, value: string])[]] {
+/**
+ * Returns the settings of the node afterwards, and their lines for [asterisk] of lampfield.conf.
+ */
+export function planPassword(
+  site: Site,
+  node: NodeConf,
+): readonly [AsteriskSettings, (readonly [key: string, value: string])[]] {
   const { settings, keyFile } = node
   const line = ['password_file', passwordFileOf(node)] as const
   if (node.isWritten('password_file')) return [settings, [line]]
@@ -24,18 +32,28 @@ export function planPassword(site: Site, node: NodeConf): readonly [AsteriskSett
   if (keyFile === undefined || settings.credentials !== undefined) return [settings, []]
   const password = randomBytes(18).toString('hex')
   // The node can read its cluster key, and other users cannot.
-  site.draft.write(passwordFileOf(node), `${password}\n`, 'a password, so that only the node can set a forwarding', {
-    secret: statSync(keyFile),
-  })
+  site.draft.write(
+    passwordFileOf(node),
+    `${password}\n`,
+    'a password, so that only the node can set a forwarding',
+    {
+      secret: statSync(keyFile),
+    },
+  )
   return [{ ...settings, credentials: { username: settings.name, password } }, [line]]
 }
 
 export function planPasswordRemoval(site: Site, node: NodeConf): void {
-  if (node.isWritten('password_file')) site.draft.write(passwordFileOf(node), undefined, 'remove the file')
+  if (node.isWritten('password_file'))
+    site.draft.write(passwordFileOf(node), undefined, 'remove the file')
 }
 
 /** The dialplan for FreePBX has this context in any case. */
 export function planSwitches(site: Site, settings: AsteriskSettings): void {
   if (followedKinds(settings).length === 0) return site.removePart('extensions.conf')
-  site.writePart('extensions.conf', ownHeader + switchDialplan(settings), 'do not disturb and forwarding across servers')
+  site.writePart(
+    'extensions.conf',
+    ownHeader + switchDialplan(settings),
+    'do not disturb and forwarding across servers',
+  )
 }

@@ -1,4 +1,7 @@
-/** What the setup adds on a server with FreePBX: the dialplan that makes keys work across servers, and the settings of the node. */
+/**
+ * What the setup adds on a server with FreePBX: the dialplan that makes keys work across servers,
+ * and the settings of the node.
+ */
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
 import { switchDialplan } from '../../asterisk/switch-table.ts'
 import { pauseDevice, userDevice, usualDevices } from '../../asterisk/users.ts'
@@ -12,18 +15,30 @@ export const firewallRemedy =
   'the firewall of FreePBX lets trusted servers in. Add this server there, or that one here: Connectivity > Firewall > Networks, Trusted'
 
 /**
- * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71, a page group 700 and a queue 400 of its own, and can have a trunk or a conference
- * with the same name as another one. Of a queue, only the pauses of its agents matter elsewhere.
+ * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71, a page group 700 and
+ * a queue 400 of its own, and can have a trunk or a conference with the same name as another one.
+ * Of a queue, only the pauses of its agents matter elsewhere.
  */
-const devicesLocal = '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE|PAGE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
+const devicesLocal =
+  '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE|PAGE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
 
 /** Plans the dialplan. Returns settings for [asterisk] of lampfield.conf. */
-export async function planFreepbx(site: Site, settings: AsteriskSettings): Promise<(readonly [key: string, value: string])[]> {
+export async function planFreepbx(
+  site: Site,
+  settings: AsteriskSettings,
+): Promise<(readonly [key: string, value: string])[]> {
   const { name } = settings
   const [pickup, voicemails] = [await planPickup(site, name), await extensionsOf('app-dialvm')]
   const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup, switchDialplan(settings)]
-  site.writePart('extensions.conf', ownHeader + dialplan.filter(Boolean).join('\n'), 'lamps, pickup and queue agents across servers')
-  return [['devices_local', devicesLocal], ...(await unusualUsers()).map((user) => ['user', user] as const)]
+  site.writePart(
+    'extensions.conf',
+    ownHeader + dialplan.filter(Boolean).join('\n'),
+    'lamps, pickup and queue agents across servers',
+  )
+  return [
+    ['devices_local', devicesLocal],
+    ...(await unusualUsers()).map((user) => ['user', user] as const),
+  ]
 }
 
 /** FreePBX has hints for the extensions of its own server only. */
@@ -44,7 +59,10 @@ exten => _X.,hint,${devices}&${pauseDevice(number)}
 `
 }
 
-/** FreePBX looks up the context of a mailbox, which only its own server knows. Each mailbox also has a name in the context device. */
+/**
+ * FreePBX looks up the context of a mailbox, which only its own server knows. Each mailbox also has
+ * a name in the context device.
+ */
 function voicemailKeys(name: string, extensions: readonly Extension[]): string {
   const [code = '*98'] = featureOf(extensions) ?? []
   // The hint would hide those of extensions that begin with the same digits.
@@ -58,13 +76,20 @@ exten => _${code}X.,hint,MWI:\${EXTEN:${code.length}}@device
 `
 }
 
-/** Users with a phone that other servers cannot tell from the number, as values of the setting `user`: `200, DAHDI/1&PJSIP/5001`. */
+/**
+ * Users with a phone that other servers cannot tell from the number, as values of the setting
+ * `user`: `200, DAHDI/1&PJSIP/5001`.
+ */
 async function unusualUsers(): Promise<string[]> {
   // Another user can log in at such a device at any time.
-  const adhoc = new Set((await asterisk('database showkey type')).match(/(?<=^\/DEVICE\/)[^/]+(?=\/type +: adhoc)/gm))
+  const adhoc = new Set(
+    (await asterisk('database showkey type')).match(/(?<=^\/DEVICE\/)[^/]+(?=\/type +: adhoc)/gm),
+  )
   return (await extensionsOf('ext-local')).flatMap(({ name, hint = '' }) => {
     const known = [...usualDevices(name), `Custom:DND${name}`]
-    const devices = parseHint(hint).devices.filter((device) => !known.includes(device) && !adhoc.has(device.split('/')[1] ?? ''))
+    const devices = parseHint(hint).devices.filter(
+      (device) => !known.includes(device) && !adhoc.has(device.split('/')[1] ?? ''),
+    )
     return /^\d+$/.test(name) && devices.length > 0 ? [`${name}, ${devices.join('&')}`] : []
   })
 }

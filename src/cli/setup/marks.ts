@@ -1,4 +1,7 @@
-/** How the setup marks what it writes into files of the administrator, so that `--undo` finds it without keeping a record. */
+/**
+ * How the setup marks what it writes into files of the administrator, so that `--undo` finds it
+ * without keeping a record.
+ */
 
 const signature = 'by "lampfield asterisk setup"'
 
@@ -16,7 +19,10 @@ export const isMarked = (line: string): boolean => line.trimEnd().endsWith(`; ${
 
 export const switchedOff = (line: string): string => offPrefix + line
 
-/** The lines as they were before the setup. Undefined for a file that it made, and to which nothing was added. */
+/**
+ * The lines as they were before the setup. Undefined for a file that it made, and to which nothing
+ * was added.
+ */
 export function unmarked(lines: readonly string[]): string[] | undefined {
   const others = lines
     .filter((line) => !isMarked(line) && line !== madeLine)
@@ -24,6 +30,9 @@ export function unmarked(lines: readonly string[]): string[] | undefined {
   return lines[0] === madeLine && others.join('').trim() === '' ? undefined : others
 }
 
-/** Adds a line at the end. A last line without a line feed gets one only while the new line is there. */
+/**
+ * Adds a line at the end. A last line without a line feed gets one only while the new line is
+ * there.
+ */
 export const appended = (lines: readonly string[], line: string): string[] =>
   lines.at(-1) === '' ? lines.toSpliced(-1, 0, line) : [...lines, line]

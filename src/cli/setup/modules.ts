@@ -2,7 +2,14 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
-import { isTrue, placeText, variableOf, variablesIn, type Section, type Variable } from './asterisk-conf.ts'
+import {
+  isTrue,
+  placeText,
+  variableOf,
+  variablesIn,
+  type Section,
+  type Variable,
+} from './asterisk-conf.ts'
 import type { Site } from './site.ts'
 
 /** Each stands after those that it needs. */
@@ -19,7 +26,13 @@ const needed = [
 ]
 
 /** For the dialplan that reads and writes the switches of users. */
-const forFollow = ['res_pjsip_messaging.so', 'func_cut.so', 'func_db.so', 'func_devstate.so', 'func_strings.so']
+const forFollow = [
+  'res_pjsip_messaging.so',
+  'func_cut.so',
+  'func_db.so',
+  'func_devstate.so',
+  'func_strings.so',
+]
 
 /** Plans the lines of modules.conf. Returns the modules that must be loaded now. */
 export function planModules(site: Site, { credentials, follow = [] }: AsteriskSettings): string[] {
@@ -36,7 +49,9 @@ export function planModules(site: Site, { credentials, follow = [] }: AsteriskSe
   }
   const absent = missing.filter((module) => !existsSync(join(running.moduleDirectory, module)))
   if (absent.length > 0) {
-    obstacles.push(`${running.moduleDirectory} lacks ${absent.join(', ')}: install them, or choose them in "make menuselect".`)
+    obstacles.push(
+      `${running.moduleDirectory} lacks ${absent.join(', ')}: install them, or choose them in "make menuselect".`,
+    )
     return []
   }
   if (missing.includes('res_pjsip.so')) keepPjsipIdle(site)
@@ -48,7 +63,11 @@ export function planModules(site: Site, { credentials, follow = [] }: AsteriskSe
 function keepPjsipIdle(site: Site): void {
   const section = ['pjsip.conf', 'pjsip_wizard.conf']
     .flatMap((name) => site.conf(name).sections)
-    .find((each) => !site.isPart(each.place.file) && /^(transport|registration|wizard)$/.test(variableOf(each, 'type')?.value ?? ''))
+    .find(
+      (each) =>
+        !site.isPart(each.place.file) &&
+        /^(transport|registration|wizard)$/.test(variableOf(each, 'type')?.value ?? ''),
+    )
   if (section !== undefined) {
     site.obstacles.push(
       `Asterisk runs without res_pjsip.so, and with it the section [${section.name}] at ${placeText(section.place)} would begin to work: ` +
@@ -56,17 +75,29 @@ function keepPjsipIdle(site: Site): void {
     )
   }
   const websocket = 'res_pjsip_transport_websocket.so'
-  if (site.running.modules.has('chan_sip.so') && isAutomatic(site) && linesFor(site, websocket, /^noload$/).length === 0)
-    site.addLine(modulesSection(site)!, `noload => ${websocket}`, 'so that chan_sip keeps its WebSocket phones')
+  if (
+    site.running.modules.has('chan_sip.so') &&
+    isAutomatic(site) &&
+    linesFor(site, websocket, /^noload$/).length === 0
+  )
+    site.addLine(
+      modulesSection(site)!,
+      `noload => ${websocket}`,
+      'so that chan_sip keeps its WebSocket phones',
+    )
 }
 
 function loadAtStart(site: Site, module: string): void {
   const section = modulesSection(site)
   const refusals = linesFor(site, module, /^noload$/)
-  const isNamed = isAutomatic(site) || linesFor(site, module, /^(load|preload|require|preload-require)$/).length > 0
+  const isNamed =
+    isAutomatic(site) ||
+    linesFor(site, module, /^(load|preload|require|preload-require)$/).length > 0
   if (section === undefined || (isNamed && refusals.length === 0)) return
   if (site.isFreepbx) {
-    site.obstacles.push(`Asterisk does not load ${module}: allow it in FreePBX, in Settings > Asterisk Modules, and restart Asterisk.`)
+    site.obstacles.push(
+      `Asterisk does not load ${module}: allow it in FreePBX, in Settings > Asterisk Modules, and restart Asterisk.`,
+    )
     return
   }
   for (const { place } of refusals) site.switchOff(place, 'because the node needs this module')
@@ -77,9 +108,13 @@ const modulesSection = (site: Site): Section | undefined =>
   site.conf('modules.conf').sections.findLast(({ name }) => name.toLowerCase() === 'modules')
 
 const isAutomatic = (site: Site): boolean =>
-  isTrue(variablesIn(site.conf('modules.conf'), 'modules').findLast(({ name }) => name === 'autoload')?.value)
+  isTrue(
+    variablesIn(site.conf('modules.conf'), 'modules').findLast(({ name }) => name === 'autoload')
+      ?.value,
+  )
 
 const linesFor = (site: Site, module: string, verb: RegExp): Variable[] =>
   variablesIn(site.conf('modules.conf'), 'modules').filter(
-    ({ name, value }) => verb.test(name) && value.toLowerCase().replace(/(\.so)?$/, '.so') === module,
+    ({ name, value }) =>
+      verb.test(name) && value.toLowerCase().replace(/(\.so)?$/, '.so') === module,
   )

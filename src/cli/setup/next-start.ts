@@ -1,5 +1,15 @@
-/** Whether Asterisk would start from the draft with all that it has now. A reload does not show it, because it keeps the old objects. */
-import { placeText, sectionsOfType, variableOf, variablesIn, type AsteriskConf, type Section } from './asterisk-conf.ts'
+/**
+ * Whether Asterisk would start from the draft with all that it has now. A reload does not show it,
+ * because it keeps the old objects.
+ */
+import {
+  placeText,
+  sectionsOfType,
+  variableOf,
+  variablesIn,
+  type AsteriskConf,
+  type Section,
+} from './asterisk-conf.ts'
 import { shownName } from './running.ts'
 import type { Site } from './site.ts'
 import { isOnlyInFile, objectTypes } from './sorcery.ts'
@@ -9,7 +19,9 @@ const namesMax = 5
 
 /** Adds the obstacles that it finds. `before` is pjsip.conf as it is on the disk. */
 export function checkNextStart(site: Site, before: AsteriskConf): void {
-  const stored = variablesIn(site.conf('extconfig.conf'), 'settings').find(({ name }) => name === 'pjsip.conf')
+  const stored = variablesIn(site.conf('extconfig.conf'), 'settings').find(
+    ({ name }) => name === 'pjsip.conf',
+  )
   if (stored !== undefined) {
     site.obstacles.push(
       `${placeText(stored.place)}: Asterisk reads pjsip.conf from a database. Enter there what "lampfield asterisk config" prints, and ` +
@@ -18,8 +30,14 @@ export function checkNextStart(site: Site, before: AsteriskConf): void {
     return
   }
   const pjsip = site.conf('pjsip.conf')
-  const others = (['pjsip_wizard.conf', 'extensions.conf'] as const).filter((name) => site.draft.read(site.partOf(name)) !== undefined)
-  const faults = [...pjsip.faults, ...others.flatMap((name) => site.conf(name).faults), ...duplicatesIn(site, pjsip)]
+  const others = (['pjsip_wizard.conf', 'extensions.conf'] as const).filter(
+    (name) => site.draft.read(site.partOf(name)) !== undefined,
+  )
+  const faults = [
+    ...pjsip.faults,
+    ...others.flatMap((name) => site.conf(name).faults),
+    ...duplicatesIn(site, pjsip),
+  ]
   site.obstacles.push(...new Set(faults.length > 0 ? faults : removedFrom(site, before, pjsip)))
 }
 
@@ -34,21 +52,38 @@ function duplicatesIn(site: Site, { sections }: AsteriskConf): string[] {
     if (earlier === undefined) continue
     const [one, other] = [placeText(earlier.place), placeText(section.place)]
     const theirs = site.isPart(section.place.file) ? one : other
-    const remedy = one === other ? `${section.place.file} is included twice: remove one #include` : `remove the section at ${theirs}`
-    return [`The ${type} [${section.name}] stands at ${one} and at ${other}, so Asterisk would start without any ${type}: ${remedy}.`]
+    const remedy =
+      one === other
+        ? `${section.place.file} is included twice: remove one #include`
+        : `remove the section at ${theirs}`
+    return [
+      `The ${type} [${section.name}] stands at ${one} and at ${other}, so Asterisk would start without any ${type}: ${remedy}.`,
+    ]
   }
   return []
 }
 
-/** What runs and is in no file any more. The reload of the setup would drop it, and no rollback could bring it back. */
+/**
+ * What runs and is in no file any more. The reload of the setup would drop it, and no rollback
+ * could bring it back.
+ */
 function removedFrom(site: Site, before: AsteriskConf, after: AsteriskConf): string[] {
   const wizard = site.conf('pjsip_wizard.conf')
   if (!after.isComplete || !wizard.isComplete) return []
-  const loaded = { endpoint: site.running.endpoints, transport: site.running.transports.map(({ name }) => shownName(name)) }
+  const loaded = {
+    endpoint: site.running.endpoints,
+    transport: site.running.transports.map(({ name }) => shownName(name)),
+  }
   const removed = (['endpoint', 'transport'] as const).flatMap((type) => {
-    const sections = [...sectionsOfType(before, type), ...sectionsOfType(after, type), ...sectionsOfType(wizard, 'wizard')]
+    const sections = [
+      ...sectionsOfType(before, type),
+      ...sectionsOfType(after, type),
+      ...sectionsOfType(wizard, 'wizard'),
+    ]
     const names = new Set(sections.map(({ name }) => shownName(name)))
-    return isOnlyInFile(site, type) ? loaded[type].filter((name) => !names.has(name)).map((name) => `the ${type} ${name}`) : []
+    return isOnlyInFile(site, type)
+      ? loaded[type].filter((name) => !names.has(name)).map((name) => `the ${type} ${name}`)
+      : []
   })
   if (removed.length === 0) return []
   return [

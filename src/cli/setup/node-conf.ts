@@ -2,7 +2,13 @@
 import { dirname } from 'node:path'
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
 import { readConf } from '../conf-file.ts'
-import { configurationFile, faultsError, readConfiguration, type Flags, type SettingView } from '../configuration.ts'
+import {
+  configurationFile,
+  faultsError,
+  readConfiguration,
+  type Flags,
+  type SettingView,
+} from '../configuration.ts'
 import { bridgeSettings, path } from '../settings.ts'
 import { Draft, inUtf8 } from '../files/draft.ts'
 import { appended, isMarked, madeLine, marked, unmarked } from './marks.ts'
@@ -46,32 +52,55 @@ export class NodeConf {
   /** Where the administrator has set a setting of [asterisk]: `FILE:LINE`, or a variable. */
   chosenAt(key: string): string | undefined {
     const { source } = this.#views.find(({ name }) => name === `asterisk.${key}`)!
-    return source === 'default' || (source.startsWith(this.file) && this.isWritten(key)) ? undefined : source
+    return source === 'default' || (source.startsWith(this.file) && this.isWritten(key))
+      ? undefined
+      : source
   }
 
-  /** Plans these settings of [asterisk] in place of the earlier ones of the setup. The file is in UTF-8 afterwards. */
+  /**
+   * Plans these settings of [asterisk] in place of the earlier ones of the setup. The file is in
+   * UTF-8 afterwards.
+   */
   write(draft: Draft, settings: readonly (readonly [key: string, value: string])[]): void {
     const isOwn = (line: string): boolean => isMarked(line) && !header.test(line)
     const present = this.#linesIn(draft)
     const others = present.filter((line) => !isOwn(line))
-    const chosen = readConf(this.file, others.join('\n'), []).filter(({ section }) => section === 'asterisk')
+    const chosen = readConf(this.file, others.join('\n'), []).filter(
+      ({ section }) => section === 'asterisk',
+    )
     const wanted = settings.filter(([key]) => !chosen.some((entry) => entry.key === key))
     const own = wanted.map(([key, value]) => marked(`${key} = ${value}`))
     if (own.toSorted().join('\n') === present.filter(isOwn).sort().join('\n')) return
-    const lines = others.some((line) => header.test(line)) ? others : appended(others, marked('[asterisk]'))
-    const text = lines.toSpliced(lines.findIndex((line) => header.test(line)) + 1, 0, ...own).join('\n')
-    const added = wanted.filter((_, index) => !present.includes(own[index]!)).map(([key, value]) => `"${key} = ${value}"`)
-    draft.write(this.file, inUtf8(text), added.length > 0 ? `set ${added.join(', ')} in [asterisk]` : 'remove lines from [asterisk]')
+    const lines = others.some((line) => header.test(line))
+      ? others
+      : appended(others, marked('[asterisk]'))
+    const text = lines
+      .toSpliced(lines.findIndex((line) => header.test(line)) + 1, 0, ...own)
+      .join('\n')
+    const added = wanted
+      .filter((_, index) => !present.includes(own[index]!))
+      .map(([key, value]) => `"${key} = ${value}"`)
+    draft.write(
+      this.file,
+      inUtf8(text),
+      added.length > 0 ? `set ${added.join(', ')} in [asterisk]` : 'remove lines from [asterisk]',
+    )
   }
 
   /** Plans that all lines of the setup are gone. */
   remove(draft: Draft): void {
     if (!this.isSetUp) return
     const present = this.#linesIn(draft)
-    const entries = readConf(this.file, present.filter((line) => header.test(line) || !isMarked(line)).join('\n'), [])
+    const entries = readConf(
+      this.file,
+      present.filter((line) => header.test(line) || !isMarked(line)).join('\n'),
+      [],
+    )
     // Settings of the administrator still need the name of their section.
     const needsHeader = entries.some(({ section }) => section === 'asterisk')
-    const lines = unmarked(present.map((line) => (needsHeader && line === marked('[asterisk]') ? '[asterisk]' : line)))
+    const lines = unmarked(
+      present.map((line) => (needsHeader && line === marked('[asterisk]') ? '[asterisk]' : line)),
+    )
     draft.write(this.file, lines && inUtf8(lines.join('\n')), 'take back the lines of the setup')
   }
 

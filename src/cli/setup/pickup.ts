@@ -1,15 +1,23 @@
-/** Pickup of a call that rings on another server with FreePBX. Only a trunk with the context from-internal leads to such a server. */
+/**
+ * Pickup of a call that rings on another server with FreePBX. Only a trunk with the context
+ * from-internal leads to such a server.
+ */
 import { sectionsOfType, variableOf, variablesIn } from './asterisk-conf.ts'
 import { extensionsOf, featureOf } from './running.ts'
 import type { Site } from './site.ts'
 
-/** A trunk has this time to answer. When it is over, the attempt ends on all servers that have passed it on. */
+/**
+ * A trunk has this time to answer. When it is over, the attempt ends on all servers that have
+ * passed it on.
+ */
 const attemptS = 5
 
 /** Returns the dialplan, and notes if pickup cannot work. */
 export async function planPickup(site: Site, name: string): Promise<string> {
   const [code, extension] = featureOf(await extensionsOf('app-pickup')) ?? []
-  const [last] = [...(extension?.applications ?? [])].findLast(([, application]) => application === 'Pickup') ?? []
+  const [last] =
+    [...(extension?.applications ?? [])].findLast(([, application]) => application === 'Pickup') ??
+    []
   if (code === undefined || last === undefined) return ''
 
   if (!hasInternalTrunk(site)) {
@@ -21,7 +29,9 @@ export async function planPickup(site: Site, name: string): Promise<string> {
 
 /** The global OUT_3 is `IAX2/paris`, or `PJSIP` with `@paris` in OUT_3_SUFFIX. */
 function hasInternalTrunk(site: Site): boolean {
-  const globals = new Map(variablesIn(site.conf('extensions.conf'), 'globals').map(({ name, value }) => [name, value]))
+  const globals = new Map(
+    variablesIn(site.conf('extensions.conf'), 'globals').map(({ name, value }) => [name, value]),
+  )
   const peers = new Map([
     ['PJSIP', sectionsOfType(site.conf('pjsip.conf'), 'endpoint')],
     ['IAX2', site.conf('iax.conf').sections],
@@ -35,7 +45,10 @@ function hasInternalTrunk(site: Site): boolean {
   })
 }
 
-/** Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own server is the same as before. */
+/**
+ * Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own
+ * server is the same as before.
+ */
 function entry(name: string, code: string, priority: number): string {
   const step = `exten => _${code}X.,${priority},Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
   const forAll = `; Picks up a call that rings on another server.
@@ -56,10 +69,12 @@ ${step}
 }
 
 /**
- * Dials the code over one internal trunk after the other, and never through an outbound route, which could end at a carrier.
+ * Dials the code over one internal trunk after the other, and never through an outbound route,
+ * which could end at a carrier.
  *
- * The call goes on after the pickup, and can be transferred, so no variable may stay on its channels. The extension holds the position
- * instead: `101*3` is the attempt for 101 over trunk 3. It also keeps `Pickup(101)` of a second person from taking the trunk's channel.
+ * The call goes on after the pickup, and can be transferred, so no variable may stay on its
+ * channels. The extension holds the position instead: `101*3` is the attempt for 101 over trunk 3.
+ * It also keeps `Pickup(101)` of a second person from taking the trunk's channel.
  */
 function search(name: string, code: string): string {
   const number = '${CUT(EXTEN,*,1)}'

@@ -1,4 +1,7 @@
-/** What the setup would change on this server, and what it cannot. Planning asks Asterisk and reads its files, and changes nothing. */
+/**
+ * What the setup would change on this server, and what it cannot. Planning asks Asterisk and reads
+ * its files, and changes nothing.
+ */
 import { pjsipConf, wizardConf } from '../../asterisk/pjsip-conf.ts'
 import { addressText, type AsteriskSettings } from '../../asterisk/settings.ts'
 import { planAddresses } from './addresses.ts'
@@ -21,7 +24,9 @@ export interface Plan {
   readonly settings: AsteriskSettings
   /** Modules that Asterisk must load. */
   readonly modules: readonly string[]
-  /** Asterisk polls its mailboxes, and no setting says yet whether the servers share their storage. */
+  /**
+   * Asterisk polls its mailboxes, and no setting says yet whether the servers share their storage.
+   */
   readonly needsStorage: boolean
 }
 
@@ -32,20 +37,31 @@ export interface PlanOptions {
   readonly mailboxStorage?: AsteriskSettings['mailboxStorage']
 }
 
-export async function makePlan(running: Survey, node: NodeConf, { held, mailboxStorage }: PlanOptions): Promise<Plan> {
+export async function makePlan(
+  running: Survey,
+  node: NodeConf,
+  { held, mailboxStorage }: PlanOptions,
+): Promise<Plan> {
   const site = new Site(running)
   const before = site.conf('pjsip.conf')
   const modeSource = node.chosenAt('mode')
-  if (node.isOff && modeSource !== undefined) site.obstacles.push(`${modeSource}: mode is off. Remove this setting.`)
+  if (node.isOff && modeSource !== undefined)
+    site.obstacles.push(`${modeSource}: mode is off. Remove this setting.`)
   const [withPassword, ofPassword] = planPassword(site, node)
   const modules = planModules(site, withPassword)
   const { sipListen, asterisk, transport, transportConf } = await planAddresses(site, node, held)
-  const settings = { ...withPassword, sipListen, asterisk, mailboxStorage: mailboxStorage ?? node.settings.mailboxStorage }
+  const settings = {
+    ...withPassword,
+    sipListen,
+    asterisk,
+    mailboxStorage: mailboxStorage ?? node.settings.mailboxStorage,
+  }
 
   const hasEndpoint = planEndpoint(site, settings, transport)
   const published = ['outbound-publish', 'inbound-publication', 'asterisk-publication'] as const
   requireFile(site, transportConf === '' ? published : ['transport', ...published])
-  const ownTransport = transportConf === '' ? '' : `, by a new UDP transport at ${addressText(asterisk)}`
+  const ownTransport =
+    transportConf === '' ? '' : `, by a new UDP transport at ${addressText(asterisk)}`
   site.writePart(
     'pjsip.conf',
     pjsipConf(settings, { transport, hasEndpoint }) + transportConf,
@@ -57,7 +73,11 @@ export async function makePlan(running: Survey, node: NodeConf, { held, mailboxS
   if (!site.isFreepbx) planSwitches(site, settings)
   checkNextStart(site, before)
 
-  const polls = isTrue(variablesIn(site.conf('voicemail.conf'), 'general').findLast(({ name }) => name === 'pollmailboxes')?.value)
+  const polls = isTrue(
+    variablesIn(site.conf('voicemail.conf'), 'general').findLast(
+      ({ name }) => name === 'pollmailboxes',
+    )?.value,
+  )
   const hasStorage = node.isWritten('mailbox_storage')
   node.write(site.draft, [
     ['mode', 'bridge'],
@@ -65,10 +85,17 @@ export async function makePlan(running: Survey, node: NodeConf, { held, mailboxS
     ['sip_listen', addressText(sipListen)],
     ...ofFreepbx,
     ...ofPassword,
-    ...(polls || hasStorage ? [['mailbox_storage', settings.mailboxStorage === 'shared' ? 'shared' : 'separate'] as const] : []),
+    ...(polls || hasStorage
+      ? [['mailbox_storage', settings.mailboxStorage === 'shared' ? 'shared' : 'separate'] as const]
+      : []),
   ])
   site.obstacles.push(...site.draft.obstacles)
-  return { site, settings, modules, needsStorage: polls && !hasStorage && node.chosenAt('mailbox_storage') === undefined }
+  return {
+    site,
+    settings,
+    modules,
+    needsStorage: polls && !hasStorage && node.chosenAt('mailbox_storage') === undefined,
+  }
 }
 
 /** Plans that all of the setup is gone. */
@@ -82,17 +109,31 @@ export function makeUndoPlan(running: Survey, node: NodeConf): Site {
 }
 
 /**
- * Returns whether the endpoint of the node stands in pjsip.conf. Where endpoints come from a database, the wizard makes it: a new line in
- * sorcery.conf would count only after a restart of Asterisk.
+ * Returns whether the endpoint of the node stands in pjsip.conf. Where endpoints come from a
+ * database, the wizard makes it: a new line in sorcery.conf would count only after a restart of
+ * Asterisk.
  */
-function planEndpoint(site: Site, settings: AsteriskSettings, transport: string | undefined): boolean {
-  const types: ObjectType[] = settings.credentials === undefined ? ['endpoint', 'identify'] : ['endpoint', 'identify', 'auth']
-  if (types.every((type) => isReadFromFile(site, type)) || !site.running.modules.has('res_pjsip_config_wizard.so')) {
+function planEndpoint(
+  site: Site,
+  settings: AsteriskSettings,
+  transport: string | undefined,
+): boolean {
+  const types: ObjectType[] =
+    settings.credentials === undefined ? ['endpoint', 'identify'] : ['endpoint', 'identify', 'auth']
+  if (
+    types.every((type) => isReadFromFile(site, type)) ||
+    !site.running.modules.has('res_pjsip_config_wizard.so')
+  ) {
     site.removePart('pjsip_wizard.conf')
     requireFile(site, types)
     return true
   }
   const reason = 'the endpoint of the node, beside those of the database'
-  site.writePart('pjsip_wizard.conf', ownHeader + wizardConf(settings, transport), reason, settings.credentials !== undefined)
+  site.writePart(
+    'pjsip_wizard.conf',
+    ownHeader + wizardConf(settings, transport),
+    reason,
+    settings.credentials !== undefined,
+  )
   return false
 }

@@ -38,7 +38,10 @@ export interface Survey {
   /** Without what follows a slash, and cut off after 51 bytes, as the console shows them. */
   readonly endpoints: readonly string[]
   readonly identifies: readonly Identify[]
-  /** The ways in which it finds the endpoint of a request, in its order: `ip`, `username`, `anonymous`. */
+  /**
+   * The ways in which it finds the endpoint of a request, in its order: `ip`, `username`,
+   * `anonymous`.
+   */
   readonly identifiers: readonly string[]
 }
 
@@ -52,11 +55,19 @@ export interface Outcome {
 /** Runs a program. Ctrl-C does not reach it, so that no step is done by half. */
 export function execute(program: string, args: readonly string[], maxMs: number): Promise<Outcome> {
   return new Promise((resolve) => {
-    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'], detached: true, timeout: maxMs, killSignal: 'SIGKILL' })
+    const child = spawn(program, args, {
+      stdio: ['ignore', 'pipe', 'pipe'],
+      detached: true,
+      timeout: maxMs,
+      killSignal: 'SIGKILL',
+    })
     let output = ''
-    for (const stream of [child.stdout, child.stderr]) stream.setEncoding('latin1').on('data', (part: string) => (output += part))
+    for (const stream of [child.stdout, child.stderr])
+      stream.setEncoding('latin1').on('data', (part: string) => (output += part))
     child.on('error', ({ message }) => resolve({ code: null, isLate: false, output: message }))
-    child.on('close', (code) => resolve({ code, isLate: child.killed, output: stripVTControlCharacters(output) }))
+    child.on('close', (code) =>
+      resolve({ code, isLate: child.killed, output: stripVTControlCharacters(output) }),
+    )
   })
 }
 
@@ -80,14 +91,18 @@ export async function asterisk(command: string, maxMs: number = answerMaxMs): Pr
 /** `firstMaxMs` is the time for the first answer, which needs no work. */
 export async function survey(firstMaxMs?: number): Promise<Survey> {
   const settings = await asterisk('core show settings', firstMaxMs)
-  const setting = (name: string): string | undefined => new RegExp(`${name}: +(.+)`).exec(settings)?.[1]?.trim()
+  const setting = (name: string): string | undefined =>
+    new RegExp(`${name}: +(.+)`).exec(settings)?.[1]?.trim()
   // An Asterisk that starts has only some of its modules.
   await asterisk('core waitfullybooted')
   const rows = async (command: string, row: RegExp): Promise<string[][]> =>
     [...(await asterisk(command)).matchAll(row)].map(([, ...cells]) => cells)
   const [modules, transports, endpoints, identifies, identifiers] = await Promise.all([
     rows('module show', /^(\S+\.so) .* \d+ +Running\b/gm),
-    rows('pjsip show transports', /^ *Transport: +(.+?) +(\w+) +\d+ +\d+ +\[?([^\s\]]+)\]?:(\d+)/gm),
+    rows(
+      'pjsip show transports',
+      /^ *Transport: +(.+?) +(\w+) +\d+ +\d+ +\[?([^\s\]]+)\]?:(\d+)/gm,
+    ),
     rows('pjsip list endpoints', /^ Endpoint: {2}([^</\n][^/\n]{0,50})/gm),
     rows('pjsip show identifies', /^ Identify: +([^<\n].*)\/(.*)((?:\n +Match: .*)*)/gm),
     rows('pjsip show identifiers', /^(\w+) *$/gm),
@@ -103,7 +118,12 @@ export async function survey(firstMaxMs?: number): Promise<Survey> {
     logDirectory: setting('Log directory') ?? '/var/log/asterisk',
     hasEntityId: setting('Entity ID') !== '00:00:00:00:00:00',
     modules: new Set(modules.flat()),
-    transports: transports.map(([name = '', protocol = '', host = '', port]) => ({ name, protocol, host, port: Number(port) })),
+    transports: transports.map(([name = '', protocol = '', host = '', port]) => ({
+      name,
+      protocol,
+      host,
+      port: Number(port),
+    })),
     endpoints: endpoints.flat().map((name) => name.trim()),
     identifies: identifies.map(([name = '', endpoint = '', matches = '']) => ({
       name,
@@ -115,7 +135,8 @@ export async function survey(firstMaxMs?: number): Promise<Survey> {
 }
 
 /** The name of an endpoint as `Survey` has it. */
-export const shownName = (endpoint: string): string => endpoint.split('/')[0]!.slice(0, nameMaxBytes).trim()
+export const shownName = (endpoint: string): string =>
+  endpoint.split('/')[0]!.slice(0, nameMaxBytes).trim()
 
 /** Whether the true name can be longer than this one. */
 export const isCut = (shown: string): boolean => shown.length === nameMaxBytes
@@ -131,16 +152,29 @@ export interface Extension {
 /** The extensions of a context, without those of its includes. */
 export async function extensionsOf(context: string): Promise<Extension[]> {
   const listing = await asterisk(`dialplan show ${context}`)
-  return [...listing.matchAll(/^ {2}'(.+?)'[^\n]*?=>(.*(?:\n {3}.*)*)/gm)].map(([, name = '', lines = '']) => ({
-    name,
-    hint: /^ *hint: (.*?) *\[[^[]*$/m.exec(lines)?.[1],
-    applications: new Map([...lines.matchAll(/^ *(?:\[\S+\] *)?(\d+)\. (\w+)\(/gm)].map(([, number, name = '']) => [Number(number), name])),
-  }))
+  return [...listing.matchAll(/^ {2}'(.+?)'[^\n]*?=>(.*(?:\n {3}.*)*)/gm)].map(
+    ([, name = '', lines = '']) => ({
+      name,
+      hint: /^ *hint: (.*?) *\[[^[]*$/m.exec(lines)?.[1],
+      applications: new Map(
+        [...lines.matchAll(/^ *(?:\[\S+\] *)?(\d+)\. (\w+)\(/gm)].map(([, number, name = '']) => [
+          Number(number),
+          name,
+        ]),
+      ),
+    }),
+  )
 }
 
-/** The feature code of a context of FreePBX, and its extension. Administrators can change the code. */
-export function featureOf(extensions: readonly Extension[]): readonly [code: string, extension: Extension] | undefined {
-  const patterns = extensions.filter(({ name }) => /^_[\d*#]+X?\.$/.test(name)).sort((a, b) => a.name.length - b.name.length)
+/**
+ * The feature code of a context of FreePBX, and its extension. Administrators can change the code.
+ */
+export function featureOf(
+  extensions: readonly Extension[],
+): readonly [code: string, extension: Extension] | undefined {
+  const patterns = extensions
+    .filter(({ name }) => /^_[\d*#]+X?\.$/.test(name))
+    .sort((a, b) => a.name.length - b.name.length)
   const extension = patterns.find(({ applications }) => applications.has(1))
   return extension && [extension.name.replaceAll(/[_X.]/g, ''), extension]
 }

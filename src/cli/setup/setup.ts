@@ -1,4 +1,6 @@
-/** The command "lampfield asterisk setup": it shows its plan, asks, applies the plan, and reports. */
+/**
+ * The command "lampfield asterisk setup": it shows its plan, asks, applies the plan, and reports.
+ */
 import { createInterface } from 'node:readline/promises'
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client.ts'
@@ -17,8 +19,9 @@ import { becomesTrue, Transaction } from './transaction.ts'
 const othersMaxMs = 15_000
 
 /**
- * Connects the Asterisk on this machine with its node, or disconnects them with `--undo`. It can run again at any time. Resolves with false
- * if it has changed nothing because it failed, or got no yes.
+ * Connects the Asterisk on this machine with its node, or disconnects them with `--undo`. It can
+ * run again at any time. Resolves with false if it has changed nothing because it failed, or got no
+ * yes.
  */
 export async function setUpAsterisk(call: Call): Promise<boolean> {
   const node = new NodeConf(call.options, call.terminal.env)
@@ -36,7 +39,9 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
   const { site } = plan
   const isAsked = options['yes'] === undefined
   // What a later run changes in the files of the setup was agreed to at the first.
-  const needsConsent = site.draft.changes.some(({ file, before }) => before === undefined || !(site.isPart(file) || file === node.file))
+  const needsConsent = site.draft.changes.some(
+    ({ file, before }) => before === undefined || !(site.isPart(file) || file === node.file),
+  )
   if (isAsked && (needsConsent || plan.needsStorage)) {
     const answers = await interview(terminal, plan.needsStorage)
     if (answers === undefined) {
@@ -48,7 +53,8 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
     refuseObstacles(plan.site)
   }
 
-  if (!succeeded(await new Transaction(plan.site, client, stdout).connect(plan), stdout)) return false
+  if (!succeeded(await new Transaction(plan.site, client, stdout).connect(plan), stdout))
+    return false
   await reportOthers(client, stdout, site.isFreepbx)
   for (const note of plan.site.notes) stdout.write(`note: ${note}\n`)
   if (plan.needsStorage && plan.settings.mailboxStorage !== 'shared') {
@@ -58,11 +64,16 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
     )
   }
   if (!(await client.node()).keyed)
-    stdout.write('The cluster has no key, so everyone on the network can join it. Make a key, and add servers with it: lampfield invite\n')
+    stdout.write(
+      'The cluster has no key, so everyone on the network can join it. Make a key, and add servers with it: lampfield invite\n',
+    )
   return true
 }
 
-async function disconnect({ options, terminal: { stdout }, client }: Call, node: NodeConf): Promise<boolean> {
+async function disconnect(
+  { options, terminal: { stdout }, client }: Call,
+  node: NodeConf,
+): Promise<boolean> {
   const site = makeUndoPlan(await survey(), node)
   refuseObstacles(site)
   showPlan(site, stdout, [])
@@ -71,7 +82,8 @@ async function disconnect({ options, terminal: { stdout }, client }: Call, node:
       `${paint(stdout, `note: ${member} will be invalid, and not be rung: give it another state interface, or none.`, 'yellow')}\n`,
     )
   if (options['dryRun'] !== undefined) return true
-  // The other servers would keep the mailboxes of this one, and nothing would correct them any more.
+  // The other servers would keep the mailboxes of this one, and nothing would correct them any
+  // more.
   for (const { name } of await client.mailboxes().catch(() => [])) {
     const { entries } = await client.explain('mwi', name)
     const [newest] = [...entries].sort((a, b) => b.time - a.time)
@@ -83,16 +95,22 @@ async function disconnect({ options, terminal: { stdout }, client }: Call, node:
 }
 
 function refuseObstacles({ obstacles }: Site): void {
-  if (obstacles.length > 0) throw new LampfieldError('peer-unreachable', [...obstacles, 'Nothing was changed.'].join('\n'))
+  if (obstacles.length > 0)
+    throw new LampfieldError('peer-unreachable', [...obstacles, 'Nothing was changed.'].join('\n'))
 }
 
 function showPlan({ draft: { changes } }: Site, stdout: Output, modules: readonly string[]): void {
   const steps = [
-    ...changes.flatMap(({ file, before, reasons }) => reasons.map((reason) => `${file}${before === undefined ? ' (new)' : ''}: ${reason}`)),
+    ...changes.flatMap(({ file, before, reasons }) =>
+      reasons.map((reason) => `${file}${before === undefined ? ' (new)' : ''}: ${reason}`),
+    ),
     ...(modules.length === 0 ? [] : [`Asterisk: load ${modules.join(', ')}`]),
   ]
   if (steps.length === 0) stdout.write('No file needs a change.\n')
-  else stdout.write(`The plan:\n${steps.map((step) => `  ${step}\n`).join('')}Then Asterisk reloads, and the node restarts. Calls go on.\n`)
+  else
+    stdout.write(
+      `The plan:\n${steps.map((step) => `  ${step}\n`).join('')}Then Asterisk reloads, and the node restarts. Calls go on.\n`,
+    )
 }
 
 /** Undefined without a yes. */
@@ -110,7 +128,9 @@ async function interview(
   }
   try {
     if ((await agrees('Go on?')) !== true) return undefined
-    const isShared = needsStorage ? await agrees('Do all servers read the same voicemail storage (NFS, ODBC or IMAP)?') : undefined
+    const isShared = needsStorage
+      ? await agrees('Do all servers read the same voicemail storage (NFS, ODBC or IMAP)?')
+      : undefined
     return isShared === undefined ? {} : { mailboxStorage: isShared ? 'shared' : 'separate' }
   } finally {
     reader.close()
@@ -124,27 +144,44 @@ function succeeded(causes: readonly string[], stdout: Output): boolean {
   return false
 }
 
-/** The members of queues whose state only Lampfield knows: by a hint of the setup, or as a phone that no driver of this server has. */
+/**
+ * The members of queues whose state only Lampfield knows: by a hint of the setup, or as a phone
+ * that no driver of this server has.
+ */
 async function strandedMembers(client: ControlClient, name: string): Promise<string[]> {
   const members: string[] = []
   let queue = ''
   for (const line of (await asterisk('queue show')).split('\n')) {
     queue = /^(\S.*) has \d+ calls/.exec(line)?.[1] ?? queue
-    const [, member, device] = /^ +(.+ from (\S+)\)) \(ringinuse/.exec(line) ?? /^ +((?:.+ \()?([^\s()]+)\)?) \(ringinuse/.exec(line) ?? []
+    const [, member, device] =
+      /^ +(.+ from (\S+)\)) \(ringinuse/.exec(line) ??
+      /^ +((?:.+ \()?([^\s()]+)\)?) \(ringinuse/.exec(line) ??
+      []
     if (device === undefined) continue
-    const { entries = [] } = /^\w+\//.test(device) ? await client.explain('device_state', device).catch(() => ({ entries: [] })) : {}
-    const isRemote = entries.length > 0 && entries.every(({ status, value }) => status !== 'self' || value === 'INVALID')
-    if (isRemote || (device.startsWith('hint:') && device.endsWith(`@${name}`))) members.push(`In the queue ${queue}, the member ${member}`)
+    const { entries = [] } = /^\w+\//.test(device)
+      ? await client.explain('device_state', device).catch(() => ({ entries: [] }))
+      : {}
+    const isRemote =
+      entries.length > 0 &&
+      entries.every(({ status, value }) => status !== 'self' || value === 'INVALID')
+    if (isRemote || (device.startsWith('hint:') && device.endsWith(`@${name}`)))
+      members.push(`In the queue ${queue}, the member ${member}`)
   }
   return members
 }
 
 /** Says with which servers hints are shared, or why with none. */
-async function reportOthers(client: ControlClient, stdout: Output, isFreepbx: boolean): Promise<void> {
+async function reportOthers(
+  client: ControlClient,
+  stdout: Output,
+  isFreepbx: boolean,
+): Promise<void> {
   let others: string[] = []
   let report: Check | undefined
   await becomesTrue(othersMaxMs, async () => {
-    others = (await client.members()).filter(({ status }) => status === 'alive').map(({ name }) => name)
+    others = (await client.members())
+      .filter(({ status }) => status === 'alive')
+      .map(({ name }) => name)
     report = await client.check()
     return report.alarms.length > 0 || (others.length > 0 && report.agreed)
   })
@@ -153,7 +190,9 @@ async function reportOthers(client: ControlClient, stdout: Output, isFreepbx: bo
   const alone = agreed ? ' No other server runs Lampfield yet.' : ''
   const sharing = others.length > 0 ? ` Hints are shared with ${others.join(', ')}.` : alone
   stdout.write(`${paint(stdout, `Asterisk is connected.${sharing}`, 'green')}\n`)
-  for (const alarm of alarms) stdout.write(`${agreed ? `note: ${alarm}` : paint(stdout, `alarm: ${alarm}`, 'red')}\n`)
+  for (const alarm of alarms)
+    stdout.write(`${agreed ? `note: ${alarm}` : paint(stdout, `alarm: ${alarm}`, 'red')}\n`)
   const isBlocked = alarms.some((alarm) => alarm.includes('firewall'))
-  for (const note of isBlocked && isFreepbx ? [firewallRemedy, ...notes] : notes) stdout.write(`note: ${note}\n`)
+  for (const note of isBlocked && isFreepbx ? [firewallRemedy, ...notes] : notes)
+    stdout.write(`note: ${note}\n`)
 }

@@ -1,4 +1,7 @@
-/** Where Asterisk takes the objects of pjsip from: pjsip.conf, unless sorcery.conf names another source, such as a database. */
+/**
+ * Where Asterisk takes the objects of pjsip from: pjsip.conf, unless sorcery.conf names another
+ * source, such as a database.
+ */
 import type { Site } from './site.ts'
 
 /** The section of sorcery.conf for each type of object that the setup writes. */
@@ -23,9 +26,13 @@ export function isReadFromFile(site: Site, type: ObjectType): boolean {
 }
 
 /** Whether Asterisk has no other source for this type. */
-export const isOnlyInFile = (site: Site, type: ObjectType): boolean => sourcesOf(site, type).every(isFile)
+export const isOnlyInFile = (site: Site, type: ObjectType): boolean =>
+  sourcesOf(site, type).every(isFile)
 
-/** Names the lines that make Asterisk read these types from the file. It reads sorcery.conf only when it starts. */
+/**
+ * Names the lines that make Asterisk read these types from the file. It reads sorcery.conf only
+ * when it starts.
+ */
 export function requireFile(site: Site, types: readonly ObjectType[]): void {
   for (const type of types.filter((each) => !isReadFromFile(site, each))) {
     site.obstacles.push(
@@ -40,6 +47,8 @@ const sourcesOf = (site: Site, type: ObjectType): string[] =>
   site
     .conf('sorcery.conf')
     .sections.filter(({ name }) => name.startsWith('res_pjsip'))
-    .flatMap(({ variables }) => variables.filter(({ name }) => name.split('/')[0] === type).map(({ value }) => value))
+    .flatMap(({ variables }) =>
+      variables.filter(({ name }) => name.split('/')[0] === type).map(({ value }) => value),
+    )
 
 const isFile = (source: string): boolean => /^config,\s*pjsip(_lampfield)?\.conf\b/.test(source)

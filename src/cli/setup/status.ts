@@ -1,4 +1,7 @@
-/** What "lampfield asterisk status" reports: the view of the node, and the causes that only the Asterisk on this machine and its files show. */
+/**
+ * What "lampfield asterisk status" reports: the view of the node, and the causes that only the
+ * Asterisk on this machine and its files show.
+ */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client.ts'
 import { LampfieldError } from '../../model/error.ts'
@@ -13,37 +16,59 @@ const consoleMaxMs = 5000
 /** A refused node asks every few seconds, so the reason stands this near the end of the log. */
 const recentBytes = 50_000
 
-export async function asteriskStatus(client: ControlClient, flags: Flags, env: NodeJS.ProcessEnv): Promise<BridgeStatus> {
+export async function asteriskStatus(
+  client: ControlClient,
+  flags: Flags,
+  env: NodeJS.ProcessEnv,
+): Promise<BridgeStatus> {
   if (flags['node'] !== undefined) return client.asterisk()
   const status = await client.asterisk<BridgeStatus>().catch(async (error: unknown) => {
     if (!(error instanceof LampfieldError)) throw error
     const causes = await diagnose(undefined, flags, env)
-    throw causes.length === 0 ? error : new LampfieldError('peer-unreachable', [error.message, ...causes].join('\n'))
+    throw causes.length === 0
+      ? error
+      : new LampfieldError('peer-unreachable', [error.message, ...causes].join('\n'))
   })
   return { ...status, problems: [...(await diagnose(status, flags, env)), ...status.problems] }
 }
 
 /** Whether the setup must run again, for "lampfield check". */
-export async function setupAdvice(status: BridgeStatus | undefined, flags: Flags, env: NodeJS.ProcessEnv): Promise<string[]> {
-  return status?.connected === true && flags['node'] === undefined ? diagnose(status, flags, env) : []
+export async function setupAdvice(
+  status: BridgeStatus | undefined,
+  flags: Flags,
+  env: NodeJS.ProcessEnv,
+): Promise<string[]> {
+  return status?.connected === true && flags['node'] === undefined
+    ? diagnose(status, flags, env)
+    : []
 }
 
 /** Nothing if this user cannot ask Asterisk. */
-async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: NodeJS.ProcessEnv): Promise<string[]> {
+async function diagnose(
+  status: BridgeStatus | undefined,
+  flags: Flags,
+  env: NodeJS.ProcessEnv,
+): Promise<string[]> {
   try {
     const node = new NodeConf(flags, env)
     const isWell = status !== undefined && status.problems.length === 0
     // A connection that was made by hand, and works, need not be what the setup would make.
     if (isWell && !node.isSetUp) return []
-    const { site, modules } = await makePlan(await survey(consoleMaxMs), node, { held: status?.sipListen })
+    const { site, modules } = await makePlan(await survey(consoleMaxMs), node, {
+      held: status?.sipListen,
+    })
     // The node learns a new port from Asterisk.
     const withoutPort = (text = ''): string => text.replace(/^(asterisk = \S+):\d+/m, '$1')
     const changes = site.draft.changes.filter(
-      ({ file, before, after }) => !(isWell && file === node.file && withoutPort(before) === withoutPort(after)),
+      ({ file, before, after }) =>
+        !(isWell && file === node.file && withoutPort(before) === withoutPort(after)),
     )
     // FreePBX sets the rights of all files of Asterisk at each start.
     const lasting = changes.filter(({ before, after }) => before !== after || !site.isFreepbx)
-    const steps = [...lasting.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`), ...modules.map((name) => `load ${name}`)]
+    const steps = [
+      ...lasting.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`),
+      ...modules.map((name) => `load ${name}`),
+    ]
     const again = `"lampfield asterisk setup" must run${node.isSetUp ? ' again' : ''}. Its plan: ${steps.join('. ')}.`
     if (site.obstacles.length > 0) return site.obstacles
     if (steps.length > 0) return [again]
@@ -51,7 +76,8 @@ async function diagnose(status: BridgeStatus | undefined, flags: Flags, env: Nod
     const quote = await followLogs(site, recentBytes)
     return [...quote([node.settings.sipListen.host]), ...site.suspects]
   } catch (error) {
-    if (error instanceof LampfieldError || (error as NodeJS.ErrnoException).code === 'EACCES') return []
+    if (error instanceof LampfieldError || (error as NodeJS.ErrnoException).code === 'EACCES')
+      return []
     throw error
   }
 }

@@ -1,4 +1,7 @@
-/** Applies a plan to Asterisk and its node. Either states flow both ways afterwards, or all files are as before. */
+/**
+ * Applies a plan to Asterisk and its node. Either states flow both ways afterwards, or all files
+ * are as before.
+ */
 import { existsSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
@@ -14,7 +17,10 @@ import type { Site } from './site.ts'
 
 /** A restarted node and a reloaded Asterisk know each other within some seconds. */
 const connectMaxMs = 30_000
-/** Within this time the node has asked three times. An Asterisk that still refuses it will go on doing so. */
+/**
+ * Within this time the node has asked three times. An Asterisk that still refuses it will go on
+ * doing so.
+ */
 const refusedMaxMs = 12_000
 /** Where systemd does not run the node, a person restarts it. */
 const byHandMaxMs = 60_000
@@ -38,14 +44,18 @@ export class Transaction {
     this.#stdout = stdout
   }
 
-  /** Connects Asterisk with its node. Resolves with the causes of a failure, after it has restored everything. */
+  /**
+   * Connects Asterisk with its node. Resolves with the causes of a failure, after it has restored
+   * everything.
+   */
   async connect(plan: Plan): Promise<string[]> {
     const { host } = plan.settings.sipListen
     const quote = await followLogs(this.#site, 0)
     const held = (await this.#status().catch(() => undefined))?.sipListen
     return this.#guarded(async () => {
       // The node can hold a port that a transport of Asterisk waits for.
-      if (held !== undefined && held !== addressText(plan.settings.sipListen)) await this.#systemctl('stop')
+      if (held !== undefined && held !== addressText(plan.settings.sipListen))
+        await this.#systemctl('stop')
       this.#site.draft.apply()
       for (const module of plan.modules) await asterisk(`module load ${module}`)
       await this.#reload()
@@ -57,10 +67,16 @@ export class Transaction {
       }
       // Asterisk keeps an endpoint whose section has a wrong line, but only until it ends.
       const retained = quote(
-        this.#site.running.endpoints.map((name) => `object of type 'endpoint' with id '${name}${isCut(name) ? '' : "' from"}`),
+        this.#site.running.endpoints.map(
+          (name) => `object of type 'endpoint' with id '${name}${isCut(name) ? '' : "' from"}`,
+        ),
       )
       if (retained.length > 0)
-        return ['An endpoint would be gone after a restart of Asterisk: correct its section.', ...retained, ...quote(['at line'])]
+        return [
+          'An endpoint would be gone after a restart of Asterisk: correct its section.',
+          ...retained,
+          ...quote(['at line']),
+        ]
       if (causes.length === 0) return []
       const quotes = quote([plan.settings.name, host, 'pjsip.conf', ...plan.modules])
       return [...causes, ...quotes, ...this.#site.suspects]
@@ -70,9 +86,11 @@ export class Transaction {
   /** Applies the plan of `--undo`. Resolves like `connect`. */
   disconnect(): Promise<string[]> {
     return this.#guarded(async () => {
-      // When it stops, it withdraws the states of other servers from Asterisk, which must still listen.
+      // When it stops, it withdraws the states of other servers from Asterisk, which must still
+      // listen.
       await this.#systemctl('stop')
-      if (!(await this.#becomesTrue(async () => !(await this.#nodeRuns())))) return ['The node still runs.']
+      if (!(await this.#becomesTrue(async () => !(await this.#nodeRuns()))))
+        return ['The node still runs.']
       this.#site.draft.apply()
       await this.#reload()
       await this.#systemctl('start')
@@ -80,7 +98,10 @@ export class Transaction {
     })
   }
 
-  /** Runs steps that resolve with the causes of their failure. An error or Ctrl-C is such a cause too. */
+  /**
+   * Runs steps that resolve with the causes of their failure. An error or Ctrl-C is such a cause
+   * too.
+   */
   async #guarded(steps: () => Promise<string[]>): Promise<string[]> {
     const nodeRan = await this.#nodeRuns()
     const interrupt = (): void => this.#interrupt.abort()
@@ -89,8 +110,11 @@ export class Transaction {
     // The program ends at once when its terminal is gone.
     process.on('exit', restore)
     try {
-      const causes = await steps().catch((error: Error) => [this.#interrupt.signal.aborted ? interrupted : error.message])
-      if (causes.length > 0) await this.#rollBack(nodeRan, (error) => void causes.push(error.message))
+      const causes = await steps().catch((error: Error) => [
+        this.#interrupt.signal.aborted ? interrupted : error.message,
+      ])
+      if (causes.length > 0)
+        await this.#rollBack(nodeRan, (error) => void causes.push(error.message))
       else this.#site.draft.commit()
       return causes
     } finally {
@@ -117,7 +141,10 @@ export class Transaction {
     if (keeper === 'systemd' && nodeRan) await this.#systemctl('start').catch(failed)
   }
 
-  /** Reloads only what the setup writes to, since other files can have changes that are not meant to count yet. */
+  /**
+   * Reloads only what the setup writes to, since other files can have changes that are not meant to
+   * count yet.
+   */
   async #reload(): Promise<void> {
     const site = this.#site
     const files = site.draft.changes.map(({ file }) => file)
@@ -126,10 +153,17 @@ export class Transaction {
     if (existsSync(dialplan) || files.includes(dialplan)) await asterisk('dialplan reload')
     // Asterisk keeps the objects of a file that is gone, but not those of an empty one.
     const empty = new Draft()
-    for (const file of files) if (file.startsWith(site.at('/')) && !existsSync(file)) empty.write(file, '', 'for the reload')
+    for (const file of files)
+      if (file.startsWith(site.at('/')) && !existsSync(file))
+        empty.write(file, '', 'for the reload')
     try {
       empty.apply()
-      for (const module of ['res_pjsip.so', 'res_pjsip_outbound_publish.so', 'res_pjsip_publish_asterisk.so']) await reload(module)
+      for (const module of [
+        'res_pjsip.so',
+        'res_pjsip_outbound_publish.so',
+        'res_pjsip_publish_asterisk.so',
+      ])
+        await reload(module)
     } finally {
       empty.restore()
     }
@@ -147,25 +181,37 @@ export class Transaction {
         .filter((name) => !endpoints.has(name))
         .map((name) => `the endpoint ${name}`),
       ...before.transports
-        .filter(({ name }) => !isOwn(name) && !now.transports.some((transport) => transport.name === name))
+        .filter(
+          ({ name }) =>
+            !isOwn(name) && !now.transports.some((transport) => transport.name === name),
+        )
         .map(({ name }) => `the transport ${name}`),
     ]
     if (lost.length === 0) return []
-    return [`Asterisk has not loaded ${lost.slice(0, 5).join(', ')}. If sorcery.conf has changed since it started, restart Asterisk.`]
+    return [
+      `Asterisk has not loaded ${lost.slice(0, 5).join(', ')}. If sorcery.conf has changed since it started, restart Asterisk.`,
+    ]
   }
 
-  /** Waits until a state has gone from the node to Asterisk and back. Resolves with the problems if none does. */
+  /**
+   * Waits until a state has gone from the node to Asterisk and back. Resolves with the problems if
+   * none does.
+   */
   async #waitForStates({ settings }: Plan): Promise<readonly string[]> {
     let problems: readonly string[] = []
     const refusedUntilMs = Date.now() + refusedMaxMs
     await this.#becomesTrue(async () => {
       const status = await this.#status().catch((error: Error) => error)
       if (status instanceof Error) problems = [status.message]
-      else if (status.sipListen !== addressText(settings.sipListen)) problems = ['The node runs with another configuration.']
-      else if (status.problems.length === 0) problems = status.roundTrip ? [] : ['Asterisk has not reported its states.']
+      else if (status.sipListen !== addressText(settings.sipListen))
+        problems = ['The node runs with another configuration.']
+      else if (status.problems.length === 0)
+        problems = status.roundTrip ? [] : ['Asterisk has not reported its states.']
       else {
         problems = status.problems
-        return status.link === 'refused' && this.#keeper === 'systemd' && Date.now() > refusedUntilMs
+        return (
+          status.link === 'refused' && this.#keeper === 'systemd' && Date.now() > refusedUntilMs
+        )
       }
       return problems.length === 0
     })
@@ -186,9 +232,15 @@ export class Transaction {
   async #systemctl(verb: 'start' | 'stop' | 'restart'): Promise<void> {
     const { code, isLate, output } = await execute('systemctl', [verb, 'lampfield'], systemdMaxMs)
     // 5: there is no such service.
-    const hasNoService = (code === null && !isLate) || code === 5 || /not been booted with systemd|connect to .*bus/i.test(output)
+    const hasNoService =
+      (code === null && !isLate) ||
+      code === 5 ||
+      /not been booted with systemd|connect to .*bus/i.test(output)
     this.#keeper = hasNoService ? 'person' : 'systemd'
-    if (hasNoService) this.#stdout.write(`systemd does not run the node. Please ${verb} the node yourself, within a minute.\n`)
+    if (hasNoService)
+      this.#stdout.write(
+        `systemd does not run the node. Please ${verb} the node yourself, within a minute.\n`,
+      )
     else if (code !== 0) {
       const remedy = 'This command shows the reason: journalctl --unit lampfield --lines 20'
       throw new LampfieldError('not-running', `"systemctl ${verb} lampfield" failed. ${remedy}`)
@@ -205,11 +257,18 @@ export class Transaction {
 
 /** Asterisk does one reload at a time, and refuses a second one. */
 async function reload(module: string): Promise<void> {
-  await becomesTrue(connectMaxMs, async () => !(await asterisk(`module reload ${module}`)).includes('in progress'))
+  await becomesTrue(
+    connectMaxMs,
+    async () => !(await asterisk(`module reload ${module}`)).includes('in progress'),
+  )
 }
 
 /** Asks again and again. Resolves with false if it takes too long. */
-export async function becomesTrue(maxMs: number, condition: () => Promise<boolean>): Promise<boolean> {
-  for (const endMs = Date.now() + maxMs; Date.now() < endMs; await setTimeout(250)) if (await condition()) return true
+export async function becomesTrue(
+  maxMs: number,
+  condition: () => Promise<boolean>,
+): Promise<boolean> {
+  for (const endMs = Date.now() + maxMs; Date.now() < endMs; await setTimeout(250))
+    if (await condition()) return true
   return false
 }

@@ -1,7 +1,10 @@
 /** The changes of this node that wait for a commit. */
 import { deleted, type Change, type Key } from './segment.ts'
 
-/** With more overwritten values or missing updates than this waiting, only the last value of each key is reported. */
+/**
+ * With more overwritten values or missing updates than this waiting, only the last value of each
+ * key is reported.
+ */
 export const backlogMax = 64
 
 /** How much a commit can still write. */
@@ -27,7 +30,9 @@ interface Waiting extends Change {
 export class Outbox {
   /** In their order. */
   #changes: Waiting[] = []
-  /** The last one of each channel and key. One map would have to join both names for each look-up. */
+  /**
+   * The last one of each channel and key. One map would have to join both names for each look-up.
+   */
   readonly #last = new Map<string, Map<string, Waiting>>()
   #transaction = 0
   #overwrittenCount = 0
@@ -43,14 +48,17 @@ export class Outbox {
 
   /** Those that get an entry. */
   keys(): Key[] {
-    return [...this.#last.values()].flatMap((changes) => [...changes.values()].filter(({ text }) => text !== deleted))
+    return [...this.#last.values()].flatMap((changes) =>
+      [...changes.values()].filter(({ text }) => text !== deleted),
+    )
   }
 
   add(channel: string, key: string, text: string): void {
     const last = this.#last.get(channel) ?? this.#last.set(channel, new Map()).get(channel)!
     const before = last.get(key)
     if (before !== undefined) this.#overwrittenCount += 1
-    if (before !== undefined && this.#overwrittenCount > backlogMax) return void (before.text = text)
+    if (before !== undefined && this.#overwrittenCount > backlogMax)
+      return void (before.text = text)
     if (before?.transaction === this.#transaction) this.#transaction += 1
     const change = { channel, key, text, transaction: this.#transaction }
     last.set(key, change)

@@ -1,4 +1,7 @@
-/** A segment is a part of a feed: a Yjs document with a map for each channel, and the updates that created it. Only this file uses Yjs. */
+/**
+ * A segment is a part of a feed: a Yjs document with a map for each channel, and the updates that
+ * created it. Only this file uses Yjs.
+ */
 import { hash as digest } from 'node:crypto'
 import * as decoding from 'lib0/decoding'
 import * as encoding from 'lib0/encoding'
@@ -22,13 +25,17 @@ export interface Change extends Key {
 
 /** The text of a deleted key. It hides the value that an older segment can still hold. */
 export const deleted = ''
-/** Updates are stored in blocks of at least this size, so that reading the newest ones does not touch the older ones. */
+/**
+ * Updates are stored in blocks of at least this size, so that reading the newest ones does not
+ * touch the older ones.
+ */
 const blockBytes = 65_536
 
 export const emptyHash: Uint8Array = new Uint8Array(32)
 
 /** Extends a hash chain by one update. */
-export const chain = (hash: Uint8Array, update: Uint8Array): Uint8Array => digest('sha256', Buffer.concat([hash, update]), 'buffer')
+export const chain = (hash: Uint8Array, update: Uint8Array): Uint8Array =>
+  digest('sha256', Buffer.concat([hash, update]), 'buffer')
 
 export class Segment {
   // Yjs would make a random ID for each document.
@@ -55,23 +62,33 @@ export class Segment {
     return this.start + this.#count
   }
 
-  /** Yjs keeps a record of each overwritten value and of each deleted key. Compaction pays when these records outnumber the live entries. */
+  /**
+   * Yjs keeps a record of each overwritten value and of each deleted key. Compaction pays when
+   * these records outnumber the live entries.
+   */
   get needsCompaction(): boolean {
     return this.#writeCount > 2 * this.#liveCount + 64
   }
 
-  /** The stored JSON text. It is empty for a deleted key, and undefined for one that this segment does not have. */
+  /**
+   * The stored JSON text. It is empty for a deleted key, and undefined for one that this segment
+   * does not have.
+   */
   textOf(channel: string, key: string): string | undefined {
     return this.#mapOf(channel).get(key)
   }
 
   *keys(): Generator<Key> {
     for (const channel of this.#document.share.keys()) {
-      for (const [key, text] of this.#mapOf(channel).entries()) if (text !== deleted) yield { channel, key }
+      for (const [key, text] of this.#mapOf(channel).entries())
+        if (text !== deleted) yield { channel, key }
     }
   }
 
-  /** Writes all changes in one Yjs transaction and returns its update. There must be at least one change. */
+  /**
+   * Writes all changes in one Yjs transaction and returns its update. There must be at least one
+   * change.
+   */
   write(changes: Iterable<Change>): Uint8Array {
     // Only the author writes, so its document can always have the same short ID.
     this.#document.clientID = 1
@@ -90,16 +107,23 @@ export class Segment {
     const before = map.get(key)
     this.#liveCount += Number(text !== deleted) - Number(Boolean(before))
     this.#writeCount += 1
-    // Release 0.2 overlooks a change to the text that the key has in the segment before. Here no older value must be hidden, so the key can go.
-    if (text === deleted && Boolean(before) && this.earlierDeletions.has(idOf(change))) return map.delete(key)
+    // Release 0.2 overlooks a change to the text that the key has in the segment before. Here no
+    // older value must be hidden, so the key can go.
+    if (text === deleted && Boolean(before) && this.earlierDeletions.has(idOf(change)))
+      return map.delete(key)
     if (text === deleted) this.deletions.add(idOf(change))
     else if (before === deleted) this.deletions.delete(idOf(change))
     // Yjs reserves much memory for each array and object that it reads. A text takes little.
     map.set(key, text)
   }
 
-  /** Applies an update of the author. Returns the keys that it wrote and whether all are new in this segment, or undefined when it is malformed. */
-  apply(update: Uint8Array): { readonly keys: readonly Key[]; readonly areNew: boolean } | undefined {
+  /**
+   * Applies an update of the author. Returns the keys that it wrote and whether all are new in this
+   * segment, or undefined when it is malformed.
+   */
+  apply(
+    update: Uint8Array,
+  ): { readonly keys: readonly Key[]; readonly areNew: boolean } | undefined {
     const keys: Key[] = []
     let areNew = true
     this.#document.once('afterTransaction', (transaction: Y.Transaction) => {
@@ -120,7 +144,10 @@ export class Segment {
 
   /** The updates from the number `first` on, as of now. */
   *updates(first: number): Generator<Uint8Array> {
-    const blocks = [...this.#blocks, { end: this.length, bytes: encoding.toUint8Array(this.#newest) }]
+    const blocks = [
+      ...this.#blocks,
+      { end: this.length, bytes: encoding.toUint8Array(this.#newest) },
+    ]
     let number = this.start
     for (const { end, bytes } of blocks) {
       if (end > first) {
@@ -135,7 +162,10 @@ export class Segment {
   }
 
   #mapOf(channel: string): Y.Map<string> {
-    return this.#maps.get(channel) ?? this.#maps.set(channel, this.#document.getMap<string>(channel)).get(channel)!
+    return (
+      this.#maps.get(channel) ??
+      this.#maps.set(channel, this.#document.getMap<string>(channel)).get(channel)!
+    )
   }
 
   #append(update: Uint8Array): void {

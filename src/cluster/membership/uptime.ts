@@ -1,9 +1,15 @@
-/** The clock of the failure detector, with one timer. It stands still while this process does, because the process cannot hear others then. */
+/**
+ * The clock of the failure detector, with one timer. It stands still while this process does,
+ * because the process cannot hear others then.
+ */
 import { Timer, type Clock } from '../environment.ts'
 
 /** A timer can be so late. From then on the clock stands still until the timer fires. */
 const slackMs = 100
-/** Others close their connections during a stall. New ones get three times as long as the stall to open, and at most this time. */
+/**
+ * Others close their connections during a stall. New ones get three times as long as the stall to
+ * open, and at most this time.
+ */
 const recoveryMaxMs = 2500
 /** The least time between two calls of the task. */
 const pauseMs = 20
@@ -14,8 +20,15 @@ export class Uptime {
   #stalledMs = 0
   /** The time of the machine at the last reading. */
   machineMs = 0
-  /** The last stall: when it began on the machine's clock, and when it and its recovery ended on this one. */
-  stall: { readonly from: number; readonly to: number; readonly recoveredAt: number } = { from: 0, to: -Infinity, recoveredAt: 0 }
+  /**
+   * The last stall: when it began on the machine's clock, and when it and its recovery ended on
+   * this one.
+   */
+  stall: { readonly from: number; readonly to: number; readonly recoveredAt: number } = {
+    from: 0,
+    to: -Infinity,
+    recoveredAt: 0,
+  }
 
   constructor(
     readonly machine: Clock,
@@ -48,7 +61,8 @@ export class Uptime {
     const stallMs = Math.max(0, this.machineMs - this.#stalledMs - this.#dueAt - slackMs)
     this.#stalledMs += stallMs
     const now = this.machineMs - this.#stalledMs
-    if (stallMs > 2 * slackMs) this.stall = { from, to: now, recoveredAt: now + Math.min(recoveryMaxMs, 3 * stallMs) }
+    if (stallMs > 2 * slackMs)
+      this.stall = { from, to: now, recoveredAt: now + Math.min(recoveryMaxMs, 3 * stallMs) }
     return now
   }
 

@@ -10,17 +10,21 @@ import { resolveName } from './resolver.ts'
 const defaultPort = 4001
 
 /** Reads an address to listen on. The port can be missing. */
-export const parseListen = (text: string): string => (isIP(text) > 0 ? parsePeer(text) : parseAddress(text))
+export const parseListen = (text: string): string =>
+  isIP(text) > 0 ? parsePeer(text) : parseAddress(text)
 
-/** Reads the address of another node. Its port can be missing: `pbx2.example.com`, `10.0.0.7` or `fd00::7`. */
+/**
+ * Reads the address of another node. Its port can be missing: `pbx2.example.com`, `10.0.0.7` or
+ * `fd00::7`.
+ */
 export function parsePeer(text: string): string {
   const isHost = isIP(text) > 0 || /^(?!\d+$)[\w.-]+$/.test(text)
   return parseAddress(isHost ? `${isIP(text) === 6 ? `[${text}]` : text}:${defaultPort}` : text)
 }
 
 /**
- * Reads `10.0.0.7:4001`, `pbx2.example.com:4001`, `[fd00::7]:4001` or a multiaddress, and returns the multiaddress. A peer ID at its end is
- * dropped, because nodes have a new one after each start.
+ * Reads `10.0.0.7:4001`, `pbx2.example.com:4001`, `[fd00::7]:4001` or a multiaddress, and returns
+ * the multiaddress. A peer ID at its end is dropped, because nodes have a new one after each start.
  */
 export function parseAddress(text: string): string {
   const [, ip6, name = '', port] = /^(?:\[([^\]]+)\]|([^:[\]/\s]+)):(\d{1,5})$/.exec(text) ?? []
@@ -28,7 +32,8 @@ export function parseAddress(text: string): string {
   const kind = isIP(host) === 6 ? 'ip6' : isIP(host) === 4 ? 'ip4' : 'dns4'
   try {
     const address = port === undefined ? text : `/${kind}/${host}/tcp/${Number(port)}`
-    if (text.length > 400 || (ip6 !== undefined && kind !== 'ip6')) throw new Error('not an address')
+    if (text.length > 400 || (ip6 !== undefined && kind !== 'ip6'))
+      throw new Error('not an address')
     const [, , , transport, number] = multiaddr(address).toString().split('/')
     if (transport !== 'tcp' || Number(number) > 65_535) throw new Error('not a TCP address')
     return address.replace(/\/p2p\/[^/]+$/, '')
@@ -42,7 +47,11 @@ export function parseAddress(text: string): string {
 /** A multiaddress as people write it. */
 export function peerText(address: string): string {
   const [, kind, host, , port] = address.split('/')
-  return kind === 'ip6' ? `[${host}]:${port}` : kind === 'ip4' || kind === 'dns4' ? `${host}:${port}` : address
+  return kind === 'ip6'
+    ? `[${host}]:${port}`
+    : kind === 'ip4' || kind === 'dns4'
+      ? `${host}:${port}`
+      : address
 }
 
 /** The IP address or the name in a multiaddress. */
@@ -57,21 +66,30 @@ export async function lookUp(address: string, signal: AbortSignal): Promise<stri
   const [, kind, name = '', ...rest] = address.split('/')
   const all = await resolveName(name, signal)
   const preferred = all.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
-  return (preferred.length > 0 ? preferred : all).map((host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`)
+  return (preferred.length > 0 ? preferred : all).map(
+    (host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`,
+  )
 }
 
 export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)
 
-/** The addresses without peer IDs. The loopback addresses of another host are those of this one, so they count only if there are no others. */
+/**
+ * The addresses without peer IDs. The loopback addresses of another host are those of this one, so
+ * they count only if there are no others.
+ */
 export function reachable(addresses: readonly { toString(): string }[]): string[] {
   const all = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
   const outside = all.filter((address) => !isLoopback(address))
   return outside.length > 0 ? outside : all
 }
 
-/** Puts last the addresses of another node that lead to this host. Every host has loopback, and many have the same bridge of Docker. */
+/**
+ * Puts last the addresses of another node that lead to this host. Every host has loopback, and many
+ * have the same bridge of Docker.
+ */
 export function elsewhereFirst(addresses: readonly string[], own: readonly string[]): string[] {
-  const isHere = (address: string): boolean => isLoopback(address) || own.some((each) => hostOf(each) === hostOf(address))
+  const isHere = (address: string): boolean =>
+    isLoopback(address) || own.some((each) => hostOf(each) === hostOf(address))
   return addresses.toSorted((a, b) => Number(isHere(a)) - Number(isHere(b)))
 }
 
@@ -82,14 +100,23 @@ interface ListenOptions {
 }
 
 /**
- * Where a node listens. Later choices are for the case that another program has a port of the earlier ones. Port 0 becomes a port that belongs to
- * the data directory, so that other nodes find this one again after a restart. Linux uses none of these ports for outgoing connections.
+ * Where a node listens. Later choices are for the case that another program has a port of the
+ * earlier ones. Port 0 becomes a port that belongs to the data directory, so that other nodes find
+ * this one again after a restart. Linux uses none of these ports for outgoing connections.
  */
-export function listenChoices({ listen, dataDirectory, hasSecondPort = false }: ListenOptions): string[][] {
-  const keptPort = dataDirectory && 24_000 + (createHash('sha256').update(resolve(dataDirectory)).digest().readUInt32LE() % 8000)
-  const everywhere = (...ports: readonly number[]): string[] => ports.flatMap((port) => [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`])
+export function listenChoices({
+  listen,
+  dataDirectory,
+  hasSecondPort = false,
+}: ListenOptions): string[][] {
+  const keptPort =
+    dataDirectory &&
+    24_000 + (createHash('sha256').update(resolve(dataDirectory)).digest().readUInt32LE() % 8000)
+  const everywhere = (...ports: readonly number[]): string[] =>
+    ports.flatMap((port) => [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`])
   if (!keptPort) return listen.length > 0 ? [[...listen]] : [everywhere(defaultPort), everywhere(0)]
-  if (listen.length > 0) return [listen.map((address) => address.replace(/\/tcp\/0$/, `/tcp/${keptPort}`)), [...listen]]
+  if (listen.length > 0)
+    return [listen.map((address) => address.replace(/\/tcp\/0$/, `/tcp/${keptPort}`)), [...listen]]
   const onePort = [everywhere(defaultPort), everywhere(keptPort), everywhere(0)]
   // Release 0.2 had only the port of the directory, and firewalls may let only that one through.
   return hasSecondPort ? [everywhere(defaultPort, keptPort), ...onePort] : onePort

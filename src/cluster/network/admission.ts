@@ -1,4 +1,6 @@
-/** Admission decides by its address whether a host may connect with a node that has no cluster key. */
+/**
+ * Admission decides by its address whether a host may connect with a node that has no cluster key.
+ */
 import { BlockList, isIP } from 'node:net'
 import type { Clock, Log } from '../environment.ts'
 import { hostOf } from './address.ts'
@@ -21,7 +23,8 @@ for (const network of '127.0.0.0/8 169.254.0.0/16 10.0.0.0/8 172.16.0.0/12 192.1
 }
 
 /** Whether a multiaddress has an IP address that the Internet does not reach. */
-export const isPrivate = (address: string): boolean => privateNetworks.check(hostOf(address), familyOf(hostOf(address)))
+export const isPrivate = (address: string): boolean =>
+  privateNetworks.check(hostOf(address), familyOf(hostOf(address)))
 
 export class Admission {
   readonly #refused = new Set<string>()
@@ -30,7 +33,10 @@ export class Admission {
   #named = { hosts: Promise.resolve<string[]>([]), at: Number.NEGATIVE_INFINITY }
 
   constructor(
-    /** The multiaddresses of the peers that the user named, of members, and of servers that discovery heard. */
+    /**
+     * The multiaddresses of the peers that the user named, of members, and of servers that
+     * discovery heard.
+     */
     readonly known: () => readonly string[],
     readonly clock: Clock,
     readonly log: Log,
@@ -42,15 +48,23 @@ export class Admission {
   async admits(address: string): Promise<boolean> {
     if (isPrivate(address)) return true
     const [host, known] = [hostOf(address), this.known().map(hostOf)]
-    if (includes(known, host) || includes(await this.#lookUp(known.filter((each) => isIP(each) === 0)), host)) return true
+    if (
+      includes(known, host) ||
+      includes(await this.#lookUp(known.filter((each) => isIP(each) === 0)), host)
+    )
+      return true
     this.#logRefusal(host)
     return false
   }
 
   #lookUp(names: readonly string[]): Promise<string[]> {
     if (this.clock.now() >= this.#named.at + lookupMs) {
-      const found = Promise.all([...new Set(names)].map((name) => resolveName(name, this.signal).catch(() => [])))
-      const hosts = found.then((all) => all.flat()).finally(() => (this.#named.at = this.clock.now()))
+      const found = Promise.all(
+        [...new Set(names)].map((name) => resolveName(name, this.signal).catch(() => [])),
+      )
+      const hosts = found
+        .then((all) => all.flat())
+        .finally(() => (this.#named.at = this.clock.now()))
       this.#named = { hosts, at: Number.POSITIVE_INFINITY }
     }
     return this.#named.hosts

@@ -1,11 +1,21 @@
-/** libp2p 3.5.2 and yamux 8.0.3 write to their sockets more often than they must. Each write takes as much time as all other work for a message. */
+/**
+ * libp2p 3.5.2 and yamux 8.0.3 write to their sockets more often than they must. Each write takes
+ * as much time as all other work for a message.
+ */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
 
-/** The TCP transport writes each part of an encrypted frame as a packet of its own. This joins the parts. */
-export const joinedWrites = <Connection extends MessageStream>(connection: Connection): Connection =>
-  withSend(connection, (data) => connection.send(data.subarray()))
+/**
+ * The TCP transport writes each part of an encrypted frame as a packet of its own. This joins the
+ * parts.
+ */
+export const joinedWrites = <Connection extends MessageStream>(
+  connection: Connection,
+): Connection => withSend(connection, (data) => connection.send(data.subarray()))
 
-/** Yamux's header: version, type, flags (2 bytes), stream (4) and length (4). A window update has nothing else. */
+/**
+ * Yamux's header: version, type, flags (2 bytes), stream (4) and length (4). A window update has
+ * nothing else.
+ */
 const headerBytes = 12
 const frameTypes = { windowUpdate: 1, goAway: 3 }
 /** Far below the 256 KiB that a sender can always send without an update. */
@@ -18,12 +28,16 @@ const heldMaxBytes = 16 * 1024
 /** Yamux with fewer frames, and fewer writes for them. */
 export const withFewerWrites = (muxer: StreamMuxerFactory): StreamMuxerFactory => ({
   protocol: muxer.protocol,
-  createStreamMuxer: (connection) => muxer.createStreamMuxer(withSend(connection, rareWindowUpdates(oneWritePerTurn(connection)))),
+  createStreamMuxer: (connection) =>
+    muxer.createStreamMuxer(withSend(connection, rareWindowUpdates(oneWritePerTurn(connection)))),
 })
 
 type Send = (frame: Uint8Array) => boolean
 
-/** Yamux tells the sender after each message that it has read it. This adds the updates of a stream up until they are worth a frame. */
+/**
+ * Yamux tells the sender after each message that it has read it. This adds the updates of a stream
+ * up until they are worth a frame.
+ */
 function rareWindowUpdates(send: Send): MessageStream['send'] {
   const unreported = new Map<number, number>()
   const report = (stream: number): boolean => {
@@ -38,7 +52,8 @@ function rareWindowUpdates(send: Send): MessageStream['send'] {
     const frame = data.subarray()
     const header = new DataView(frame.buffer, frame.byteOffset, headerBytes)
     if (frame[1] !== frameTypes.windowUpdate || header.getUint16(2) !== 0) return send(frame)
-    if (unreported.size >= unreportedStreamsMax) for (const stream of unreported.keys()) report(stream)
+    if (unreported.size >= unreportedStreamsMax)
+      for (const stream of unreported.keys()) report(stream)
     const stream = header.getUint32(4)
     const bytes = (unreported.get(stream) ?? 0) + header.getUint32(8)
     unreported.set(stream, bytes)
@@ -46,7 +61,10 @@ function rareWindowUpdates(send: Send): MessageStream['send'] {
   }
 }
 
-/** Yamux writes each frame by itself, and to open a stream takes several. This joins those that follow from one event. */
+/**
+ * Yamux writes each frame by itself, and to open a stream takes several. This joins those that
+ * follow from one event.
+ */
 function oneWritePerTurn(connection: MessageStream): Send {
   let [held, heldBytes]: [Uint8Array[], number] = [[], 0]
   const write = (): boolean => {
@@ -73,7 +91,10 @@ function oneWritePerTurn(connection: MessageStream): Send {
 }
 
 /** The same connection with another way to send. */
-const withSend = <Connection extends MessageStream>(connection: Connection, send: MessageStream['send']): Connection =>
+const withSend = <Connection extends MessageStream>(
+  connection: Connection,
+  send: MessageStream['send'],
+): Connection =>
   new Proxy(connection, {
     get(target, name) {
       if (name === 'send') return send

@@ -1,12 +1,16 @@
-/** The key with which a node signs, and the hardware address from which its entity ID can be derived. */
+/**
+ * The key with which a node signs, and the hardware address from which its entity ID can be
+ * derived.
+ */
 import { createPublicKey, generateKeyPairSync, sign, verify, type KeyObject } from 'node:crypto'
 import { publicKeyFromRaw } from '@libp2p/crypto/keys'
 import { peerIdFromPublicKey, peerIdFromString } from '@libp2p/peer-id'
 import { networkCards } from './cards.ts'
 
 /**
- * The key of a running node. Its peer ID contains the public key, so that every node can check a signature. Each start of a node creates a
- * new one: no key is stored, so none can be stolen, lost, or used by two servers.
+ * The key of a running node. Its peer ID contains the public key, so that every node can check a
+ * signature. Each start of a node creates a new one: no key is stored, so none can be stolen, lost,
+ * or used by two servers.
  */
 export interface Identity {
   readonly peerId: string
@@ -20,7 +24,10 @@ const publicKeysMax = 1000
 
 const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64url')
 
-/** Signs with node:crypto, which takes a fraction of the time of libp2p's own functions and gives the same signatures. */
+/**
+ * Signs with node:crypto, which takes a fraction of the time of libp2p's own functions and gives
+ * the same signatures.
+ */
 export function createIdentity(): Identity {
   const { privateKey } = generateKeyPairSync('ed25519')
   const { d = '', x = '' } = privateKey.export({ format: 'jwk' })
@@ -33,7 +40,10 @@ export function createIdentity(): Identity {
       const raw = peerIdFromString(peerId).publicKey?.raw ?? new Uint8Array()
       // Each restart of a node brings a new one, and a message can name any.
       if (publicKeys.size >= publicKeysMax) publicKeys.clear()
-      found = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x: base64(raw) }, format: 'jwk' })
+      found = createPublicKey({
+        key: { kty: 'OKP', crv: 'Ed25519', x: base64(raw) },
+        format: 'jwk',
+      })
       publicKeys.set(peerId, found)
     }
     return found
@@ -46,7 +56,10 @@ export function createIdentity(): Identity {
   }
 }
 
-/** The address of the first network interface that has one of its own, as Asterisk chooses its entity ID, or undefined. */
+/**
+ * The address of the first network interface that has one of its own, as Asterisk chooses its
+ * entity ID, or undefined.
+ */
 export function interfaceEntityId(interfaces = networkCards()): string | undefined {
   const shared = new Set(['00:00:00:00:00:00', 'ff:ff:ff:ff:ff:ff', ...dockerAddresses(interfaces)])
   return Object.values(interfaces)
@@ -54,9 +67,14 @@ export function interfaceEntityId(interfaces = networkCards()): string | undefin
     .find((mac) => !shared.has(mac))
 }
 
-/** The hardware addresses that Docker made from the IPv4 addresses of this container. A container on another host has the same ones. */
+/**
+ * The hardware addresses that Docker made from the IPv4 addresses of this container. A container on
+ * another host has the same ones.
+ */
 export function dockerAddresses(interfaces = networkCards()): string[] {
   const hex = (part: string): string => Number(part).toString(16).padStart(2, '0')
   const infos = Object.values(interfaces).flatMap((each) => each ?? [])
-  return infos.filter(({ mac, address }) => mac === `02:42:${address.split('.').map(hex).join(':')}`).map(({ mac }) => mac)
+  return infos
+    .filter(({ mac, address }) => mac === `02:42:${address.split('.').map(hex).join(':')}`)
+    .map(({ mac }) => mac)
 }

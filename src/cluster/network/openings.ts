@@ -1,4 +1,7 @@
-/** The connections that do not carry messages yet. On a busy machine or a slow link, it takes many seconds until they do. */
+/**
+ * The connections that do not carry messages yet. On a busy machine or a slow link, it takes many
+ * seconds until they do.
+ */
 import type { MultiaddrConnection } from '@libp2p/interface'
 import { hostOf } from './address.ts'
 
@@ -23,13 +26,17 @@ export class Openings {
 
   /** The messages of this peer arrive now. */
   end(peer: string): void {
-    for (const [socket, opening] of this.#sockets) if (opening.peer === peer) this.#sockets.delete(socket)
+    for (const [socket, opening] of this.#sockets)
+      if (opening.peer === peer) this.#sockets.delete(socket)
   }
 
-  /** Whether the host of this address has opened one, on which bytes have arrived within this time. */
+  /**
+   * Whether the host of this address has opened one, on which bytes have arrived within this time.
+   */
   isArriving(address: string, withinMs: number): boolean {
     return this.#progressing(withinMs).some(
-      ([{ direction, remoteAddr }]) => direction === 'inbound' && hostOf(remoteAddr.toString()) === hostOf(address),
+      ([{ direction, remoteAddr }]) =>
+        direction === 'inbound' && hostOf(remoteAddr.toString()) === hostOf(address),
     )
   }
 

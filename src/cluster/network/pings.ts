@@ -1,4 +1,7 @@
-/** Pings on a stream of their own to each peer. A ping is one byte, and the same byte comes back as its ack. */
+/**
+ * Pings on a stream of their own to each peer. A ping is one byte, and the same byte comes back as
+ * its ack.
+ */
 import type { Connection, Stream } from '@libp2p/interface'
 import { limits } from './limits.ts'
 
@@ -30,7 +33,9 @@ export class Pings {
   async #open(): Promise<Stream | undefined> {
     const openedAt = performance.now()
     try {
-      const stream = await this.connection.newStream(this.protocol, { signal: AbortSignal.timeout(limits.stepMs) })
+      const stream = await this.connection.newStream(this.protocol, {
+        signal: AbortSignal.timeout(limits.stepMs),
+      })
       stream.addEventListener('message', ({ data }) => {
         for (const { at, acked } of this.#sent.splice(0, data.byteLength)) {
           this.#ack(at)

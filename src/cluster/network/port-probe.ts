@@ -1,11 +1,22 @@
-/** Finds out what a TCP port does with a connection that sends nothing. A node waits for the handshake. */
+/**
+ * Finds out what a TCP port does with a connection that sends nothing. A node waits for the
+ * handshake.
+ */
 import { connect } from 'node:net'
 import { onAbort } from '../environment.ts'
 
 export type PortAnswer = 'refused' | 'unreachable' | 'closed' | 'open'
 
-/** The port has `responseMs` to accept. It is `open` if it then holds the connection for `holdMs`, and `unreachable` once the signal is aborted. */
-export function probePort(address: string, responseMs: number, holdMs: number, signal: AbortSignal): Promise<PortAnswer> {
+/**
+ * The port has `responseMs` to accept. It is `open` if it then holds the connection for `holdMs`,
+ * and `unreachable` once the signal is aborted.
+ */
+export function probePort(
+  address: string,
+  responseMs: number,
+  holdMs: number,
+  signal: AbortSignal,
+): Promise<PortAnswer> {
   const [, , host, , port] = address.split('/')
   return new Promise((resolve) => {
     const socket = connect({ host: host!, port: Number(port), timeout: responseMs })
@@ -22,7 +33,11 @@ export function probePort(address: string, responseMs: number, holdMs: number, s
       socket.setTimeout(Math.max(1, holdMs))
     })
     socket.on('timeout', () => end(isAccepted ? 'open' : 'unreachable'))
-    socket.on('error', ({ code }: NodeJS.ErrnoException) => isAccepted || end(code === 'ECONNREFUSED' ? 'refused' : 'unreachable'))
+    socket.on(
+      'error',
+      ({ code }: NodeJS.ErrnoException) =>
+        isAccepted || end(code === 'ECONNREFUSED' ? 'refused' : 'unreachable'),
+    )
     socket.on('close', () => end('closed'))
     onAbort(signal, ended.signal, () => end('unreachable'))
   })

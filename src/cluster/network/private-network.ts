@@ -8,12 +8,15 @@ import type { Log } from '../environment.ts'
 import { joinedWrites } from './fewer-writes.ts'
 import { limits } from './limits.ts'
 
-/** The name of a key, which goes first over a connection. It is a hash and tells nothing about the key. */
+/**
+ * The name of a key, which goes first over a connection. It is a hash and tells nothing about the
+ * key.
+ */
 const nameBytes = 16
 
 /**
- * A libp2p private network that accepts several keys, so that the cluster key can be replaced while the cluster runs. The dialling side uses its
- * first key and sends the name of it.
+ * A libp2p private network that accepts several keys, so that the cluster key can be replaced while
+ * the cluster runs. The dialling side uses its first key and sends the name of it.
  */
 export function privateNetwork(
   clusterKeys: readonly Uint8Array[],
@@ -43,9 +46,12 @@ export function privateNetwork(
     if (key !== undefined) return key.protector.protect(connection)
     const host = hostOf(connection.remoteAddr.toString())
     onStranger(host)
-    if (!strangers.has(host)) log.warn(`${host} tried to connect without the cluster key or with another one`)
+    if (!strangers.has(host))
+      log.warn(`${host} tried to connect without the cluster key or with another one`)
     if (strangers.size < 1000) strangers.add(host)
     throw new Error('the cluster keys differ')
   }
-  return () => ({ protect: (connection) => protect(joinedWrites(connection as MultiaddrConnection)) })
+  return () => ({
+    protect: (connection) => protect(joinedWrites(connection as MultiaddrConnection)),
+  })
 }

@@ -1,14 +1,23 @@
-/** A node that leaves for good may be the last one with a lasting value. So it waits until its neighbours have all of them, and its goodbye. */
+/**
+ * A node that leaves for good may be the last one with a lasting value. So it waits until its
+ * neighbours have all of them, and its goodbye.
+ */
 import { pause, type Clock } from '../environment.ts'
 import type { OwnFeed } from '../feed/feed.ts'
 import type { Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { AntiEntropy } from './anti-entropy.ts'
 
-/** A neighbour that sees a difference in a sync request fetches what it lacks. It gets this time before the next request. */
+/**
+ * A neighbour that sees a difference in a sync request fetches what it lacks. It gets this time
+ * before the next request.
+ */
 const pauseMs = 50
 
-/** Resolves when each neighbour has the feed and the lasting values of this node and has heard `sayGoodbye`, or after `maxMs`. */
+/**
+ * Resolves when each neighbour has the feed and the lasting values of this node and has heard
+ * `sayGoodbye`, or after `maxMs`.
+ */
 export async function handOver(
   own: OwnFeed,
   memberlist: Pick<Memberlist, 'connections'>,
@@ -30,8 +39,12 @@ export async function handOver(
   const timeUp = pause(clock, maxMs, over.signal).then(() => over.abort())
   await Promise.race([Promise.all(memberlist.connections().map(handTo)), timeUp])
   sayGoodbye()
-  // A published goodbye can get lost, and the node would then be missed as dead. A sync request repeats it.
+  // A published goodbye can get lost, and the node would then be missed as dead. A sync request
+  // repeats it.
   if (!over.signal.aborted)
-    await Promise.race([Promise.allSettled(memberlist.connections().map(({ peer }) => antiEntropy.sync(peer))), timeUp])
+    await Promise.race([
+      Promise.allSettled(memberlist.connections().map(({ peer }) => antiEntropy.sync(peer))),
+      timeUp,
+    ])
   over.abort()
 }

@@ -1,8 +1,14 @@
-/** The messages of other nodes that wait to be applied. Those of one member are applied in their order, and do not hold up those of another. */
+/**
+ * The messages of other nodes that wait to be applied. Those of one member are applied in their
+ * order, and do not hold up those of another.
+ */
 import { runInSteps, type Clock, type Work } from '../environment.ts'
 import type { Member } from '../membership/member.ts'
 
-/** Further messages of a member are dropped. A sync then fetches their updates, and reports only the last value of each key. */
+/**
+ * Further messages of a member are dropped. A sync then fetches their updates, and reports only the
+ * last value of each key.
+ */
 const waitingMax = 64
 
 export class Inbox {
@@ -16,7 +22,9 @@ export class Inbox {
     return (this.#waiting.get(member)?.works.length ?? 0) > 0
   }
 
-  /** Takes the work on a message. It is done when the call returns, if it is short and none waits. */
+  /**
+   * Takes the work on a message. It is done when the call returns, if it is short and none waits.
+   */
   add(member: Member, work: Work): void {
     const waiting = this.#waiting.get(member)?.works
     if (waiting === undefined) runInSteps(this.clock, this.#workOff(member, [work]))
@@ -25,7 +33,11 @@ export class Inbox {
 
   /** Resolves when no member that has work now has any left. */
   done(): Promise<unknown> {
-    return Promise.all([...this.#waiting.values()].map(({ onDone }) => new Promise<void>((resolve) => onDone.push(resolve))))
+    return Promise.all(
+      [...this.#waiting.values()].map(
+        ({ onDone }) => new Promise<void>((resolve) => onDone.push(resolve)),
+      ),
+    )
   }
 
   /** Drops what has not begun. */

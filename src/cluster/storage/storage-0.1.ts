@@ -16,11 +16,12 @@ const countsPerMs = 2048
 export const isStoreOf01 = (directory: string): boolean => existsSync(join(directory, writesFile))
 
 /** Changes with each write of version 0.1. */
-export const writesOf01 = (directory: string): Promise<string> => readFile(join(directory, writesFile), 'latin1')
+export const writesOf01 = (directory: string): Promise<string> =>
+  readFile(join(directory, writesFile), 'latin1')
 
 /**
- * Reads the entity ID, the incarnation and the `Custom:` states as today's store has them. LevelDB rewrites a store that it opens, so it
- * gets a copy.
+ * Reads the entity ID, the incarnation and the `Custom:` states as today's store has them. LevelDB
+ * rewrites a store that it opens, so it gets a copy.
  */
 export async function readStoreOf01(directory: string): Promise<Map<string, unknown>> {
   const copy = `${directory}-copy`
@@ -36,14 +37,17 @@ export async function readStoreOf01(directory: string): Promise<Map<string, unkn
     const level = await openLevel<Buffer>(copy, 'buffer')
     const values = await level.iterator().all()
     await level.close()
-    return new Map(values.flatMap(([name, value]) => todaysValue(name, value.subarray(checksumBytes))))
+    return new Map(
+      values.flatMap(([name, value]) => todaysValue(name, value.subarray(checksumBytes))),
+    )
   } finally {
     await rm(copy, { recursive: true, force: true })
   }
 }
 
 function todaysValue(name: string, bytes: Buffer): [name: string, value: unknown][] {
-  if (name === 'identity/entity') return [['entity', bytes.toString('hex').replaceAll(/..(?=.)/g, '$&:')]]
+  if (name === 'identity/entity')
+    return [['entity', bytes.toString('hex').replaceAll(/..(?=.)/g, '$&:')]]
   if (name === 'identity/incarnation') return [['incarnation', Number(bytes.toString())]]
   const state = deviceStates[bytes[7] ?? -1]
   if (!name.startsWith('entry/device_state/') || state === undefined) return []

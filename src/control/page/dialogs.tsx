@@ -75,7 +75,10 @@ export function Explain({ device, state, heard, onClose }: ExplainProps): JSX.El
   const path = encodeURIComponent(device)
   const { answer, error } = useAnswer<Explanation>(`/explain/${path}`, [state, heard])
   const [since] = useState(() => Date.now() - hourMs)
-  const past = useAnswer<History>(`/history/${path}?since=${new Date(since).toISOString()}`, [state, JSON.stringify(answer?.entries)])
+  const past = useAnswer<History>(`/history/${path}?since=${new Date(since).toISOString()}`, [
+    state,
+    JSON.stringify(answer?.entries),
+  ])
   const title = (
     <>
       <Mark state={state} />
@@ -92,7 +95,9 @@ export function Explain({ device, state, heard, onClose }: ExplainProps): JSX.El
           <li key={entity} class={counted ? '' : 'ignored'}>
             <Mark state={value} /> <b>{name}</b> <span>{wordOf(value)}</span>
             <small>
-              {time === 0 ? 'since before it joined' : `since ${new Date(time).toLocaleString(undefined, { hour12: false })}`}
+              {time === 0
+                ? 'since before it joined'
+                : `since ${new Date(time).toLocaleString(undefined, { hour12: false })}`}
               {expiryNote(expiresAt)}
               {counted ? '' : ` · does not count (${status})`}
             </small>
@@ -105,11 +110,20 @@ export function Explain({ device, state, heard, onClose }: ExplainProps): JSX.El
 }
 
 /** The cluster state as a bar, and below it what each server reported. */
-function Timeline({ history: { since, events }, state }: { readonly history: History; readonly state: unknown }): JSX.Element {
+function Timeline({
+  history: { since, events },
+  state,
+}: {
+  readonly history: History
+  readonly state: unknown
+}): JSX.Element {
   const [start, end] = [Date.parse(since), Date.now()]
   const changes = events.filter((event) => event.type === 'change')
-  const parts = [{ from: start, state: changes[0]?.before ?? (changes.length === 0 ? state : null) }]
-  for (const { timestamp, after } of changes) parts.push({ from: Date.parse(timestamp), state: after })
+  const parts = [
+    { from: start, state: changes[0]?.before ?? (changes.length === 0 ? state : null) },
+  ]
+  for (const { timestamp, after } of changes)
+    parts.push({ from: Date.parse(timestamp), state: after })
   const reports = events
     .filter((event) => event.type === 'entry')
     .reverse()
@@ -131,7 +145,8 @@ function Timeline({ history: { since, events }, state }: { readonly history: His
       <ul>
         {reports.map(({ timestamp, entityName, value }, index) => (
           <li key={index}>
-            <time>{clockTime(timestamp)}</time> <b>{entityName}</b> <span>{value === null ? 'no longer reports it' : wordOf(value)}</span>
+            <time>{clockTime(timestamp)}</time> <b>{entityName}</b>{' '}
+            <span>{value === null ? 'no longer reports it' : wordOf(value)}</span>
           </li>
         ))}
       </ul>
@@ -142,7 +157,12 @@ function Timeline({ history: { since, events }, state }: { readonly history: His
 /** Compares the node with all other servers. */
 export function CheckResult({ onClose }: { readonly onClose: () => void }): JSX.Element {
   const { answer, error } = useAnswer<Check>('/check', [], checkMaxMs)
-  const title = answer === undefined ? 'Asking all servers…' : answer.agreed ? 'All reachable servers agree' : 'Not all servers agree'
+  const title =
+    answer === undefined
+      ? 'Asking all servers…'
+      : answer.agreed
+        ? 'All reachable servers agree'
+        : 'Not all servers agree'
   const verdicts = { agrees: 'agrees', differs: 'differs', unreachable: 'cannot be reached' }
   return (
     <Sheet id="check" title={title} error={error} onClose={onClose}>
@@ -176,7 +196,12 @@ interface ForgetProps {
 }
 
 /** Asks before a dead server leaves the lists of all others. */
-export function Forget({ server: { entity, name }, live, tell, onClose }: ForgetProps): JSX.Element {
+export function Forget({
+  server: { entity, name },
+  live,
+  tell,
+  onClose,
+}: ForgetProps): JSX.Element {
   const [error, setError] = useState<string>()
   const forget = async (): Promise<void> => {
     try {
@@ -191,8 +216,8 @@ export function Forget({ server: { entity, name }, live, tell, onClose }: Forget
   return (
     <Sheet id="forget" title={`Forget ${name}?`} error={error} onClose={onClose}>
       <p class="rule">
-        All servers remove it from their lists, with its last known lamps. Do this when it was taken away for good. If it starts again, it
-        joins again.
+        All servers remove it from their lists, with its last known lamps. Do this when it was taken
+        away for good. If it starts again, it joins again.
       </p>
       <button type="button" class="main" onClick={() => void forget()}>
         Forget {name}

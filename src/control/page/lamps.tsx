@@ -6,7 +6,9 @@ import type { Search } from './search.ts'
 import { shortTime, wordOf, words } from './words.ts'
 
 /** For the style of an element: makes the colour of a state its `--state`. */
-export const colourOf = (state: unknown): CSSProperties => ({ '--state': `var(--${String(state ?? 'INVALID')})` })
+export const colourOf = (state: unknown): CSSProperties => ({
+  '--state': `var(--${String(state ?? 'INVALID')})`,
+})
 
 /** The shape of a state in its colour. */
 export const Mark = ({ state }: { readonly state: unknown }): JSX.Element => (
@@ -17,9 +19,14 @@ export const Mark = ({ state }: { readonly state: unknown }): JSX.Element => (
 
 type Grouping = 'kind' | 'server' | 'none'
 
-/** The name of a device, mailbox or server as text of its own: it neither turns the text around it nor hides its own order. */
+/**
+ * The name of a device, mailbox or server as text of its own: it neither turns the text around it
+ * nor hides its own order.
+ */
 export const Name = ({ children }: { readonly children: string }): JSX.Element => (
-  <bdi dir="ltr">{children.replaceAll(/[\u061C\u200E\u200F\u202A-\u202E\u2066-\u2069]/g, '\uFFFD')}</bdi>
+  <bdi dir="ltr">
+    {children.replaceAll(/[\u061C\u200E\u200F\u202A-\u202E\u2066-\u2069]/g, '\uFFFD')}
+  </bdi>
 )
 
 /** Lamps of dead servers, as they were. */
@@ -46,14 +53,22 @@ const headingHeight = 36
 const sizes = { normal: { width: 176, height: 56 }, dense: { width: 34, height: 34 } }
 
 /** Puts the devices that pass the filter into groups and rows. */
-function arrange(live: Live, search: Search, { state, grouping }: Filter, columns: number, rowHeight: number): readonly Row[] {
+function arrange(
+  live: Live,
+  search: Search,
+  { state, grouping }: Filter,
+  columns: number,
+  rowHeight: number,
+): readonly Row[] {
   const groups = new Map<string, string[]>()
   for (const device of live.sortedDevices) {
     const { value, by, lastAt } = live.lamp(device)!
     if (state !== undefined && state !== (lastAt === undefined ? value : lastKnown)) continue
     const server = live.nameOf(by)
     if (!search({ names: [device], server, state: value })) continue
-    const group = { none: '', server, kind: /^[^/:@]+(?=[/:])/.exec(device)?.[0] ?? 'Other' }[grouping]
+    const group = { none: '', server, kind: /^[^/:@]+(?=[/:])/.exec(device)?.[0] ?? 'Other' }[
+      grouping
+    ]
     const devices = groups.get(group)
     if (devices === undefined) groups.set(group, [device])
     else devices.push(device)
@@ -93,17 +108,31 @@ export function Lamps({ live, search, onChoose }: LampsProps): JSX.Element {
         </h2>
         <label>
           Group by{' '}
-          <select id="grouping" onChange={({ currentTarget }) => setFilter({ ...filter, grouping: currentTarget.value as Grouping })}>
+          <select
+            id="grouping"
+            onChange={({ currentTarget }) =>
+              setFilter({ ...filter, grouping: currentTarget.value as Grouping })
+            }
+          >
             <option value="kind">Kind</option>
             <option value="server">Server</option>
             <option value="none">Nothing</option>
           </select>
         </label>
-        <button type="button" id="density" aria-pressed={isDense} onClick={() => setDense(!isDense)}>
+        <button
+          type="button"
+          id="density"
+          aria-pressed={isDense}
+          onClick={() => setDense(!isDense)}
+        >
           Dense
         </button>
       </div>
-      <Legend live={live} chosen={filter.state} onChoose={(state) => setFilter({ ...filter, state })} />
+      <Legend
+        live={live}
+        chosen={filter.state}
+        onChoose={(state) => setFilter({ ...filter, state })}
+      />
       <Field live={live} search={search} filter={filter} isDense={isDense} onChoose={onChoose} />
     </section>
   )
@@ -132,7 +161,8 @@ function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
             aria-pressed={state === chosen}
             onClick={() => onChoose(state === chosen ? undefined : state)}
           >
-            {state !== lastKnown && <Mark state={state} />} {word} <b>{(counts.get(state) ?? 0).toLocaleString()}</b>
+            {state !== lastKnown && <Mark state={state} />} {word}{' '}
+            <b>{(counts.get(state) ?? 0).toLocaleString()}</b>
           </button>
         ))}
     </div>
@@ -142,7 +172,10 @@ function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
 /** The part of a list that is in sight. Call the function when the list was scrolled. */
 function useView(
   list: RefObject<HTMLElement | null>,
-): readonly [{ readonly top: number; readonly height: number; readonly width: number }, () => void] {
+): readonly [
+  { readonly top: number; readonly height: number; readonly width: number },
+  () => void,
+] {
   const [view, setView] = useState({ top: 0, height: 0, width: 0 })
   const measure = (): void => {
     const { scrollTop: top, clientHeight: height, clientWidth: width } = list.current!
@@ -157,8 +190,9 @@ function useView(
 }
 
 /**
- * Only the rows in sight are in the document, so 20,000 devices cost no more than 200. The list has the focus and names its active lamp,
- * because a lamp that is scrolled out of sight cannot keep the focus.
+ * Only the rows in sight are in the document, so 20,000 devices cost no more than 200. The list has
+ * the focus and names its active lamp, because a lamp that is scrolled out of sight cannot keep the
+ * focus.
  */
 function Field({
   live,
@@ -175,7 +209,9 @@ function Field({
   const rows = arrange(live, search, filter, columns, height)
   const last = rows.at(-1)
   const count = last === undefined ? 0 : last.first + last.devices.length
-  const inSight = rows.filter(({ top }) => top > view.top - 5 * height && top < view.top + view.height + 5 * height)
+  const inSight = rows.filter(
+    ({ top }) => top > view.top - 5 * height && top < view.top + view.height + 5 * height,
+  )
   const heading = rows.findLast(({ top }) => top <= view.top)
 
   const move = (event: KeyboardEvent): void => {
@@ -195,10 +231,16 @@ function Field({
     if (step === undefined || count === 0 || event.ctrlKey || event.metaKey || event.altKey) return
     event.preventDefault()
     const devices = rows.flatMap((row) => row.devices)
-    const index = Math.max(0, Math.min(count - 1, active === undefined ? 0 : devices.indexOf(active) + step))
+    const index = Math.max(
+      0,
+      Math.min(count - 1, active === undefined ? 0 : devices.indexOf(active) + step),
+    )
     setActive(devices[index])
     const { top } = rows.findLast((row) => row.devices.length > 0 && row.first <= index)!
-    list.current!.scrollTop = Math.min(top - headingHeight, Math.max(view.top, top + height - view.height))
+    list.current!.scrollTop = Math.min(
+      top - headingHeight,
+      Math.max(view.top, top + height - view.height),
+    )
   }
 
   return (
@@ -209,7 +251,9 @@ function Field({
       role="listbox"
       tabIndex={0}
       aria-label="Lamps. Arrow keys move, Enter explains."
-      aria-activedescendant={inSight.some(({ devices }) => devices.includes(active ?? '')) ? 'active-lamp' : undefined}
+      aria-activedescendant={
+        inSight.some(({ devices }) => devices.includes(active ?? '')) ? 'active-lamp' : undefined
+      }
       onKeyDown={move}
       onScroll={measure}
     >
@@ -223,7 +267,10 @@ function Field({
               role="none"
               class="row"
               key={row.devices[0]}
-              style={{ top: `${row.top}px`, gridTemplateColumns: `repeat(${columns}, minmax(0, 1fr))` }}
+              style={{
+                top: `${row.top}px`,
+                gridTemplateColumns: `repeat(${columns}, minmax(0, 1fr))`,
+              }}
             >
               {row.devices.map((device, index) => (
                 <Lamp
@@ -264,7 +311,13 @@ interface LampProps {
   readonly onClick: () => void
 }
 
-function Lamp({ device, known: { value, lastAt }, isActive, position, onClick }: LampProps): JSX.Element {
+function Lamp({
+  device,
+  known: { value, lastAt },
+  isActive,
+  position,
+  onClick,
+}: LampProps): JSX.Element {
   const isPast = lastAt !== undefined
   const text = isPast ? `Last known at ${shortTime(lastAt)}` : wordOf(value)
   return (

@@ -1,18 +1,36 @@
 /** Keeps the page's copy of the cluster state current. */
-import type { DatabaseValue, EndEvent, Explanation, Hint, Member, NodeInfo, ResetEvent, SnapshotEvent, StreamedEvent } from '../schemas.ts'
+import type {
+  DatabaseValue,
+  EndEvent,
+  Explanation,
+  Hint,
+  Member,
+  NodeInfo,
+  ResetEvent,
+  SnapshotEvent,
+  StreamedEvent,
+} from '../schemas.ts'
 
 /** The cluster state of a key, and the server with the newest report. */
 export interface Known {
   readonly value: unknown
   readonly by: string | null
-  /** Only for a lamp of a dead server: when its state was last known, in milliseconds since 1970. */
+  /**
+   * Only for a lamp of a dead server: when its state was last known, in milliseconds since 1970.
+   */
   readonly lastAt?: number
 }
 
-/** Round trips and the like come with no event. The question also finds out that a silent connection is dead. */
+/**
+ * Round trips and the like come with no event. The question also finds out that a silent connection
+ * is dead.
+ */
 const askEveryMs = 2000
 const hintsEveryMs = 30_000
-/** A new expiry of an unchanged value comes with no event either. The node reads all values to answer, so with 100,000 it is asked every 30 s. */
+/**
+ * A new expiry of an unchanged value comes with no event either. The node reads all values to
+ * answer, so with 100,000 it is asked every 30 s.
+ */
 const expiriesEveryMsPerValue = 0.3
 const answerMaxMs = 4000
 /** In a storm the page gets ten parts a second. People see no more, and the node has other work. */
@@ -20,19 +38,32 @@ const gatherMs = 100
 /** Older lines are in `lampfield watch` and in the log. */
 const feedMax = 200
 
-/** The address of the node, also behind a proxy that serves it under a path. A name and a password in it are left out, because `fetch` refuses them. */
+/**
+ * The address of the node, also behind a proxy that serves it under a path. A name and a password
+ * in it are left out, because `fetch` refuses them.
+ */
 const root = `${location.origin}${location.pathname.replace(/[^/]*$/, '')}api/v1`
 
 /** The token was changed: only a new login helps. */
 class Refusal extends Error {}
 
 /** Asks the node. Rejects with the sentence that says why not. */
-export async function ask<Answer>(path: string, method = 'GET', waitMs = answerMaxMs): Promise<Answer> {
+export async function ask<Answer>(
+  path: string,
+  method = 'GET',
+  waitMs = answerMaxMs,
+): Promise<Answer> {
   // The header keeps the browser from asking for a password in the middle of other work.
   const headers = { 'x-requested-with': 'lampfield' }
-  const response = await fetch(root + path, { method, headers, signal: AbortSignal.timeout(waitMs) })
+  const response = await fetch(root + path, {
+    method,
+    headers,
+    signal: AbortSignal.timeout(waitMs),
+  })
   if (response.ok) return (response.status === 204 ? undefined : await response.json()) as Answer
-  const { detail = `the node answered ${response.status}` } = (await response.json().catch(() => ({}))) as { readonly detail?: string }
+  const { detail = `the node answered ${response.status}` } = (await response
+    .json()
+    .catch(() => ({}))) as { readonly detail?: string }
   throw response.status === 401 ? new Refusal(detail) : new Error(detail)
 }
 
@@ -51,7 +82,11 @@ export class Live {
   connection: 'connecting' | 'live' | 'lost' | 'refused' = 'connecting'
   /** When the node last answered. */
   heardAt = Date.now()
-  readonly states: Record<string, Map<string, Known>> = { device_state: new Map(), mwi: new Map(), shared_db: new Map() }
+  readonly states: Record<string, Map<string, Known>> = {
+    device_state: new Map(),
+    mwi: new Map(),
+    shared_db: new Map(),
+  }
   readonly #incoming = new Map<string, Map<string, Known>>()
   /** The devices of each dead server by its peer ID, as they were when it died. */
   readonly #lastKnown = new Map<string, ReadonlyMap<string, Known>>()
@@ -71,7 +106,9 @@ export class Live {
   constructor(readonly onChange: () => void) {
     setInterval(() => document.hidden || void this.#look(), askEveryMs)
     // A browser opens few connections to one server, so a hidden tab must not keep one.
-    document.addEventListener('visibilitychange', () => (document.hidden ? this.#disconnect() : void this.#look()))
+    document.addEventListener('visibilitychange', () =>
+      document.hidden ? this.#disconnect() : void this.#look(),
+    )
     // Everyone who sees the page is logged in.
     if (!document.hidden) this.#connect()
     void this.#look()
@@ -91,7 +128,9 @@ export class Live {
 
   /** Names of all lamps in order, with those of dead servers. */
   get sortedDevices(): readonly string[] {
-    return this.#sorted('device_state', () => [...this.#lastKnown.values()].flatMap((states) => [...states.keys()]))
+    return this.#sorted('device_state', () =>
+      [...this.#lastKnown.values()].flatMap((states) => [...states.keys()]),
+    )
   }
 
   get sortedMailboxes(): readonly string[] {
@@ -122,7 +161,9 @@ export class Live {
   }
 
   #sorted(channel: string, more: () => readonly string[]): readonly string[] {
-    const keys = this.#sortedKeys.get(channel) ?? [...new Set([...this.states[channel]!.keys(), ...more()])].sort()
+    const keys =
+      this.#sortedKeys.get(channel) ??
+      [...new Set([...this.states[channel]!.keys(), ...more()])].sort()
     this.#sortedKeys.set(channel, keys)
     return keys
   }
@@ -150,16 +191,21 @@ export class Live {
     this.#incoming.clear()
     this.#isPast = this.#lastEventId === '' || this.#needsSnapshot
     this.#needsSnapshot = false
-    const from = this.#isPast ? `snapshot=true&past=${this.feed.length === 0 ? feedMax : 0}` : `lastEventId=${this.#lastEventId}`
-    const source = new EventSource(`${root}/events?gatherMs=${gatherMs}&reader=${browserId()}&${from}`)
+    const from = this.#isPast
+      ? `snapshot=true&past=${this.feed.length === 0 ? feedMax : 0}`
+      : `lastEventId=${this.#lastEventId}`
+    const source = new EventSource(
+      `${root}/events?gatherMs=${gatherMs}&reader=${browserId()}&${from}`,
+    )
     this.#source = source
     let hasOpened = false
     source.addEventListener('open', () => {
       hasOpened = true
       this.#become('live')
     })
-    // The browser would connect again by itself, but then it could ask for a password. After an open stream the next question finds out more:
-    // the node also ends a stream when other tabs have newer ones.
+    // The browser would connect again by itself, but then it could ask for a password. After an
+    // open stream the next question finds out more: the node also ends a stream when other tabs
+    // have newer ones.
     source.addEventListener('error', () => {
       this.#disconnect()
       if (!hasOpened) this.#become('lost')
@@ -188,9 +234,11 @@ export class Live {
       this.#disconnect()
       this.connection = 'lost'
     } else if (event.type !== 'reset') {
-      if (event.type === 'change' && !this.#isPast) this.#change(event.channel, event.key, event.after, event.by)
+      if (event.type === 'change' && !this.#isPast)
+        this.#change(event.channel, event.key, event.after, event.by)
       // Lamps that others report too are still under its name. A new snapshot names the others.
-      if (event.type === 'member' && (event.to === 'dead' || event.to === 'left') && !this.#isPast) this.#needsSnapshot = true
+      if (event.type === 'member' && (event.to === 'dead' || event.to === 'left') && !this.#isPast)
+        this.#needsSnapshot = true
       this.feed = [event, ...this.feed.slice(0, feedMax - 1)]
     }
     this.heardAt = Date.now()
@@ -228,7 +276,10 @@ export class Live {
     this.onChange()
   }
 
-  /** Fetches the last states of servers that died, once each, and drops those of servers that are back or forgotten. */
+  /**
+   * Fetches the last states of servers that died, once each, and drops those of servers that are
+   * back or forgotten.
+   */
   async #rememberDead(): Promise<void> {
     const dead = this.members.filter(({ status }) => status === 'dead')
     for (const peer of this.#lastKnown.keys()) {
@@ -240,8 +291,13 @@ export class Live {
       if (this.#lastKnown.has(peer)) continue
       const lastAt = Date.now() - heardAgoMs
       this.#lastKnown.set(peer, new Map())
-      const entries = await ask<Explanation['entries']>(`/entries?server=${entity}&channel=device_state`).catch(() => [])
-      this.#lastKnown.set(peer, new Map(entries.map(({ key, value }) => [key, { value, by: entity, lastAt }])))
+      const entries = await ask<Explanation['entries']>(
+        `/entries?server=${entity}&channel=device_state`,
+      ).catch(() => [])
+      this.#lastKnown.set(
+        peer,
+        new Map(entries.map(({ key, value }) => [key, { value, by: entity, lastAt }])),
+      )
       this.#sortedKeys.delete('device_state')
       this.onChange()
     }

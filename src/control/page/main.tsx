@@ -37,7 +37,10 @@ function App({ live }: { readonly live: Live }): JSX.Element {
       <header>
         <img src="page/icon.svg" alt="" width="30" height="30" />
         <h1>
-          Lampfield <small>{node && `${node.name} · cluster ${node.cluster} · ${node.entity} · ${node.version}`}</small>
+          Lampfield{' '}
+          <small>
+            {node && `${node.name} · cluster ${node.cluster} · ${node.entity} · ${node.version}`}
+          </small>
         </h1>
         <input
           id="search"
@@ -48,8 +51,16 @@ function App({ live }: { readonly live: Live }): JSX.Element {
           value={text}
           onInput={({ currentTarget }) => setText(currentTarget.value)}
         />
-        <span class="pill" id="connection" data-tone={{ connecting: 'warn', live: 'good', lost: 'bad', refused: 'bad' }[connection]}>
-          {{ connecting: 'Connecting', live: 'Live', lost: 'Reconnecting', refused: 'Logged out' }[connection]}
+        <span
+          class="pill"
+          id="connection"
+          data-tone={{ connecting: 'warn', live: 'good', lost: 'bad', refused: 'bad' }[connection]}
+        >
+          {
+            { connecting: 'Connecting', live: 'Live', lost: 'Reconnecting', refused: 'Logged out' }[
+              connection
+            ]
+          }
         </span>
         {agreement && (
           <button
@@ -85,10 +96,17 @@ function App({ live }: { readonly live: Live }): JSX.Element {
         <a href="#mailboxes">Mail</a>
       </nav>
       {device !== undefined && (
-        <Explain device={device} state={live.lamp(device)?.value} heard={node} onClose={() => setDevice(undefined)} />
+        <Explain
+          device={device}
+          state={live.lamp(device)?.value}
+          heard={node}
+          onClose={() => setDevice(undefined)}
+        />
       )}
       {isChecking && <CheckResult onClose={() => setChecking(false)} />}
-      {taken !== undefined && <Forget server={taken} live={live} tell={tell} onClose={() => setTaken(undefined)} />}
+      {taken !== undefined && (
+        <Forget server={taken} live={live} tell={tell} onClose={() => setTaken(undefined)} />
+      )}
       <p id="notice" role="status">
         {notice}
       </p>
@@ -97,7 +115,11 @@ function App({ live }: { readonly live: Live }): JSX.Element {
 }
 
 /** Undefined while nothing is known. */
-function agreementOf({ members, connection, heardAt }: Live): { readonly tone?: string; readonly text: string } | undefined {
+function agreementOf({
+  members,
+  connection,
+  heardAt,
+}: Live): { readonly tone?: string; readonly text: string } | undefined {
   const here = members.filter(isHere)
   if (here.length === 0) return undefined
   if (connection !== 'live') return { text: `${here.length} servers at ${clockTime(heardAt)}` }
@@ -106,13 +128,18 @@ function agreementOf({ members, connection, heardAt }: Live): { readonly tone?: 
   const tone = incomplete.length + dead > 0 ? 'warn' : 'good'
   if (incomplete.length > 0) return { tone, text: `Waiting for states of ${incomplete.join(', ')}` }
   if (here.length < 2) return { tone: 'warn', text: dead > 0 ? 'Cut off from all others' : 'Alone' }
-  return { tone, text: `${here.length}${dead > 0 ? ` of ${here.length + dead}` : ''} servers agree` }
+  return {
+    tone,
+    text: `${here.length}${dead > 0 ? ` of ${here.length + dead}` : ''} servers agree`,
+  }
 }
 
 /** Colours as in the system, light or dark. */
 function Theme(): JSX.Element {
   const themes = ['system', 'light', 'dark'] as const
-  const [theme, setTheme] = useState(themes.find((each) => each === localStorage.getItem('theme')) ?? 'system')
+  const [theme, setTheme] = useState(
+    themes.find((each) => each === localStorage.getItem('theme')) ?? 'system',
+  )
   document.documentElement.dataset['theme'] = theme
   const change = (): void => {
     const next = themes[(themes.indexOf(theme) + 1) % themes.length]!
@@ -127,14 +154,20 @@ function Theme(): JSX.Element {
 }
 
 /** What people must know before they believe what the page shows. */
-function Banners({ live: { node, members, connection, heardAt } }: { readonly live: Live }): JSX.Element {
+function Banners({
+  live: { node, members, connection, heardAt },
+}: {
+  readonly live: Live
+}): JSX.Element {
   const dead = members.filter(({ status }) => status === 'dead').map(({ name }) => name)
-  const names = dead.length > 4 ? `${dead.slice(0, 3).join(', ')} and ${dead.length - 3} more` : dead.join(', ')
+  const names =
+    dead.length > 4 ? `${dead.slice(0, 3).join(', ')} and ${dead.length - 3} more` : dead.join(', ')
   return (
     <section aria-label="Notices">
       {connection === 'lost' && (
         <p role="alert" class="banner" data-tone="bad">
-          <b>Connection lost</b> This is how it was at {clockTime(heardAt)}. The page tries to connect again.
+          <b>Connection lost</b> This is how it was at {clockTime(heardAt)}. The page tries to
+          connect again.
         </p>
       )}
       {connection === 'refused' && (
@@ -147,20 +180,23 @@ function Banners({ live: { node, members, connection, heardAt } }: { readonly li
       )}
       {dead.length > 0 && (
         <p role="alert" class="banner" data-tone="bad">
-          <b>{dead.length === 1 ? '1 server is' : `${dead.length} servers are`} unreachable</b> {names}: stopped, or behind a cut of the
-          network. Lamps from there are grey, and do not count until the connection is back. A server that was taken away for good can be
-          forgotten in the <a href="#servers">list of servers</a>.
+          <b>{dead.length === 1 ? '1 server is' : `${dead.length} servers are`} unreachable</b>{' '}
+          {names}: stopped, or behind a cut of the network. Lamps from there are grey, and do not
+          count until the connection is back. A server that was taken away for good can be forgotten
+          in the <a href="#servers">list of servers</a>.
         </p>
       )}
-      {[...new Set([...(node?.problems ?? []), ...members.flatMap(({ alarms }) => alarms)])].map((alarm) => (
-        <p role="alert" class="banner" data-tone="bad" key={alarm}>
-          <b>Alarm</b> {alarm}
-        </p>
-      ))}
+      {[...new Set([...(node?.problems ?? []), ...members.flatMap(({ alarms }) => alarms)])].map(
+        (alarm) => (
+          <p role="alert" class="banner" data-tone="bad" key={alarm}>
+            <b>Alarm</b> {alarm}
+          </p>
+        ),
+      )}
       {node?.keyed === false && (
         <p class="banner" data-tone="warn">
-          <b>Open cluster</b> Everyone on the network can join and change states. Give all servers the same key:{' '}
-          <code>lampfield invite</code>
+          <b>Open cluster</b> Everyone on the network can join and change states. Give all servers
+          the same key: <code>lampfield invite</code>
         </p>
       )}
     </section>

@@ -1,4 +1,7 @@
-/** The map of the cluster: the live servers on an ellipse with their connections, and the dead ones behind a line. */
+/**
+ * The map of the cluster: the live servers on an ellipse with their connections, and the dead ones
+ * behind a line.
+ */
 import type { JSX } from 'preact'
 import { mapServersMax } from '../connections.ts'
 import type { Member } from '../schemas.ts'
@@ -12,23 +15,38 @@ interface Place {
   readonly isNameAbove: boolean
 }
 
-export function ServerMap({ members }: { readonly members: readonly Member[] }): JSX.Element | null {
+export function ServerMap({
+  members,
+}: {
+  readonly members: readonly Member[]
+}): JSX.Element | null {
   const [live, dead] = [members.filter(isHere), members.filter(({ status }) => status === 'dead')]
-  if (live.length + dead.length < 2 || live.length > mapServersMax || dead.length >= mapServersMax) return null
+  if (live.length + dead.length < 2 || live.length > mapServersMax || dead.length >= mapServersMax)
+    return null
   const height = Math.max(live.length > 2 ? 70 + 16 * live.length : 56, 46 * dead.length + 10)
   const centre = dead.length > 0 ? 120 : 170
   const places = live.map((member, index): Place => {
     const angle = (2 * Math.PI * index) / live.length
-    const [x, y] = [centre - (centre - 44) * Math.cos(angle), height / 2 - (height / 2 - 26) * Math.sin(angle)]
+    const [x, y] = [
+      centre - (centre - 44) * Math.cos(angle),
+      height / 2 - (height / 2 - 26) * Math.sin(angle),
+    ]
     return { member, x, y, isNameAbove: y < height / 2 - 1 }
   })
   const lines = places.flatMap((from, index) =>
     places
       .slice(index + 1)
       .filter((to) => from.member.connections?.includes(to.member.peer))
-      .map((to) => <line key={from.member.peer + to.member.peer} x1={from.x} y1={from.y} x2={to.x} y2={to.y} />),
+      .map((to) => (
+        <line key={from.member.peer + to.member.peer} x1={from.x} y1={from.y} x2={to.x} y2={to.y} />
+      )),
   )
-  const behind = dead.map((member, index): Place => ({ member, x: 296, y: ((index + 0.5) * height) / dead.length, isNameAbove: false }))
+  const behind = dead.map((member, index): Place => ({
+    member,
+    x: 296,
+    y: ((index + 0.5) * height) / dead.length,
+    isNameAbove: false,
+  }))
   const label = `${live.length} servers alive, ${dead.length} dead, ${lines.length} ${lines.length === 1 ? 'connection' : 'connections'}`
   return (
     <svg class="map" viewBox={`0 0 340 ${height}`} role="img" aria-label={label}>

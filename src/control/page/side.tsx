@@ -35,9 +35,18 @@ export function Servers({ members, onChoose, onForget }: ServersProps): JSX.Elem
       <ServerMap members={members} />
       <ul>
         {members.map((member) => (
-          <li key={member.peer} data-status={member.status} title={[member.entity, ...member.addresses].join('\n')}>
+          <li
+            key={member.peer}
+            data-status={member.status}
+            title={[member.entity, ...member.addresses].join('\n')}
+          >
             <b>
-              <button type="button" class="link" title="Show its lamps" onClick={() => onChoose(member.name)}>
+              <button
+                type="button"
+                class="link"
+                title="Show its lamps"
+                onClick={() => onChoose(member.name)}
+              >
                 <Name>{member.name}</Name>
               </button>
             </b>{' '}
@@ -47,7 +56,9 @@ export function Servers({ members, onChoose, onForget }: ServersProps): JSX.Elem
               {isHere(member)
                 ? `${member.status === 'self' ? 'up' : member.status} for ${span(member.statusForMs)}`
                 : `last heard at ${shortTime(Date.now() - member.heardAgoMs)}`}
-              {isHere(member) && member.status !== 'self' && ` · ${member.distance}, may be silent for ${span(member.silenceMaxMs ?? 0)}`}
+              {isHere(member) &&
+                member.status !== 'self' &&
+                ` · ${member.distance}, may be silent for ${span(member.silenceMaxMs ?? 0)}`}
               {member.standby === true && ' · standby'}
               {isHere(member) && member.asterisk !== null && (
                 <span data-tone={member.asterisk === 'silent' ? 'bad' : undefined}>
@@ -66,7 +77,12 @@ export function Servers({ members, onChoose, onForget }: ServersProps): JSX.Elem
               {!isHere(member) && (
                 <>
                   {' · '}
-                  <button type="button" class="link" aria-label={`Forget ${member.name}`} onClick={() => onForget(member)}>
+                  <button
+                    type="button"
+                    class="link"
+                    aria-label={`Forget ${member.name}`}
+                    onClick={() => onForget(member)}
+                  >
                     Forget
                   </button>
                 </>
@@ -94,8 +110,10 @@ export function SetState({ tell }: { readonly tell: (sentence: string) => void }
   }
   const submit = (event: SubmitEvent): void => {
     event.preventDefault()
-    if (event.submitter?.id === 'unset') void send('DELETE', '', `This server no longer reports ${device}`)
-    else void send('PUT', `?deviceState=${state}`, `This server reports ${device}: ${wordOf(state)}`)
+    if (event.submitter?.id === 'unset')
+      void send('DELETE', '', `This server no longer reports ${device}`)
+    else
+      void send('PUT', `?deviceState=${state}`, `This server reports ${device}: ${wordOf(state)}`)
   }
   return (
     <section class="card">
@@ -113,7 +131,11 @@ export function SetState({ tell }: { readonly tell: (sentence: string) => void }
             onInput={({ currentTarget }) => setName(currentTarget.value)}
           />
         </label>
-        <select aria-label="State" value={state} onChange={({ currentTarget }) => setState(currentTarget.value as DeviceState)}>
+        <select
+          aria-label="State"
+          value={state}
+          onChange={({ currentTarget }) => setState(currentTarget.value as DeviceState)}
+        >
           {Object.entries(words).map(([value, word]) => (
             <option key={value} value={value}>
               {word}
@@ -166,11 +188,19 @@ export function Feed({ live, search }: SearchedProps): JSX.Element {
     <section class="card" id="feed">
       <h2>
         Live feed
-        <button type="button" aria-pressed={paused !== undefined} onClick={() => setPaused(paused === undefined ? live.feed : undefined)}>
+        <button
+          type="button"
+          aria-pressed={paused !== undefined}
+          onClick={() => setPaused(paused === undefined ? live.feed : undefined)}
+        >
           Pause
         </button>
       </h2>
-      <List label="Live feed" items={events} nothing={live.feed.length === 0 ? 'Nothing has changed yet.' : 'No event matches.'}>
+      <List
+        label="Live feed"
+        items={events}
+        nothing={live.feed.length === 0 ? 'Nothing has changed yet.' : 'No event matches.'}
+      >
         {(event) => (
           <li key={keyOf(event)}>
             <time>{clockTime(event.timestamp)}</time> {sentenceOf(event)}
@@ -199,11 +229,16 @@ function partsOf(event: StreamedEvent): Findable {
 
 function valueText(channel: string, value: unknown): string {
   if (channel === 'shared_db') return (value as string | null) ?? 'Deleted'
-  return typeof value === 'object' && value !== null ? messagesOf(value as MailboxCounts) : wordOf(value)
+  return typeof value === 'object' && value !== null
+    ? messagesOf(value as MailboxCounts)
+    : wordOf(value)
 }
 
 function sentenceOf(event: StreamedEvent): JSX.Element {
-  if (event.type === 'alarm') return <span>{event.phase === 'over' ? `This is over: ${event.sentence}` : event.sentence}</span>
+  if (event.type === 'alarm')
+    return (
+      <span>{event.phase === 'over' ? `This is over: ${event.sentence}` : event.sentence}</span>
+    )
   if (event.type === 'member')
     return (
       <span>
@@ -227,14 +262,21 @@ function sentenceOf(event: StreamedEvent): JSX.Element {
   )
 }
 
-export function Hints({ live, search, onChoose }: SearchedProps & { readonly onChoose: (device: string) => void }): JSX.Element {
+export function Hints({
+  live,
+  search,
+  onChoose,
+}: SearchedProps & { readonly onChoose: (device: string) => void }): JSX.Element {
   const all = live.hints.map(({ extension, devices }) => {
     const names = devices.map(({ name }) => name)
     const states = names.map((name) => live.devices.get(name)?.value as DeviceState | undefined)
     return { extension, names, states }
   })
   const found = all.filter(({ extension, names, states }) =>
-    search({ names: [extension, ...names], state: combineDeviceStates(states.filter((state) => state !== undefined)) }),
+    search({
+      names: [extension, ...names],
+      state: combineDeviceStates(states.filter((state) => state !== undefined)),
+    }),
   )
   return (
     <section class="card" id="hints">
@@ -244,7 +286,11 @@ export function Hints({ live, search, onChoose }: SearchedProps & { readonly onC
       <List
         label="Hints"
         items={found}
-        nothing={all.length === 0 ? 'Add hints to lampfield.conf in the section [hints].' : 'No hint matches.'}
+        nothing={
+          all.length === 0
+            ? 'Add hints to lampfield.conf in the section [hints].'
+            : 'No hint matches.'
+        }
       >
         {({ extension, names, states }) => (
           <li key={extension}>
@@ -277,7 +323,8 @@ export function Mailboxes({ live, search }: SearchedProps): JSX.Element {
   return (
     <section class="card" id="mailboxes">
       <h2>
-        Mailboxes <small>{`${waiting.length.toLocaleString()} of ${countOf(found, all)} with new messages`}</small>
+        Mailboxes{' '}
+        <small>{`${waiting.length.toLocaleString()} of ${countOf(found, all)} with new messages`}</small>
       </h2>
       <List
         label="Mailboxes"
@@ -335,4 +382,6 @@ export function Values({ live, search }: SearchedProps): JSX.Element | null {
 
 /** How many lines a search has found. */
 const countOf = (found: readonly unknown[], all: readonly unknown[]): string =>
-  found.length === all.length ? all.length.toLocaleString() : `${found.length.toLocaleString()} found`
+  found.length === all.length
+    ? all.length.toLocaleString()
+    : `${found.length.toLocaleString()} found`

@@ -15,7 +15,8 @@ export const words: Readonly<Record<DeviceState, string>> = {
   INVALID: 'Invalid',
 }
 export const wordOf = (state: unknown): string => words[state as DeviceState] ?? 'No state'
-export const messagesOf = ({ newMessages, oldMessages }: MailboxCounts): string => `${newMessages} new, ${oldMessages} old`
+export const messagesOf = ({ newMessages, oldMessages }: MailboxCounts): string =>
+  `${newMessages} new, ${oldMessages} old`
 
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hour12: false })
 const minutes = new Intl.DateTimeFormat(undefined, { timeStyle: 'short', hour12: false })
@@ -24,7 +25,9 @@ const day = new Intl.DateTimeFormat(undefined, { month: 'short', day: 'numeric' 
 /** The time of day, with the date if it was not today. */
 function timeWith(format: Intl.DateTimeFormat, time: string | number): string {
   const date = new Date(time)
-  return date.toDateString() === new Date().toDateString() ? format.format(date) : `${day.format(date)} ${format.format(date)}`
+  return date.toDateString() === new Date().toDateString()
+    ? format.format(date)
+    : `${day.format(date)} ${format.format(date)}`
 }
 /** With seconds. */
 export const clockTime = (time: string | number): string => timeWith(clock, time)
@@ -32,12 +35,17 @@ export const clockTime = (time: string | number): string => timeWith(clock, time
 export const shortTime = (time: string | number): string => timeWith(minutes, time)
 
 /** Follows the other details of a value. It is empty for one that does not expire. */
-export const expiryNote = (expiresAt: number | undefined): string => (expiresAt === undefined ? '' : ` · expires ${clockTime(expiresAt)}`)
+export const expiryNote = (expiresAt: number | undefined): string =>
+  expiresAt === undefined ? '' : ` · expires ${clockTime(expiresAt)}`
 
 /** A duration for people. */
 export function span(ms: number): string {
   if (ms < 1000) return `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`
-  const [days, hours, minutes] = [ms / 86_400_000, ms / 3_600_000, ms / 60_000].map(Math.floor) as [number, number, number]
+  const [days, hours, minutes] = [ms / 86_400_000, ms / 3_600_000, ms / 60_000].map(Math.floor) as [
+    number,
+    number,
+    number,
+  ]
   if (days > 0) return `${days} d ${hours % 24} h`
   if (hours > 0) return `${hours} h ${minutes % 60} min`
   return minutes > 0 ? `${minutes} min` : `${Math.round(ms / 1000)} s`

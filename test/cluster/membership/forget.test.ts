@@ -24,7 +24,10 @@ test('a server that was taken away leaves the lists of all servers, and can come
     { key: 'PJSIP/carol', value: 'INUSE', status: 'dead', counted: false },
   ])
   const report = await cluster.letRun(a!.node.check())
-  expect(report).toMatchObject({ agreed: false, members: [{ verdict: 'agrees' }, { name: 'server3', verdict: 'unreachable' }] })
+  expect(report).toMatchObject({
+    agreed: false,
+    members: [{ verdict: 'agrees' }, { name: 'server3', verdict: 'unreachable' }],
+  })
 
   expect(await a!.node.forget('Server3')).toBe(true)
   await cluster.pass(1000)
@@ -44,14 +47,17 @@ test('a server that was forgotten while it was only cut off is a member again af
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b, c] = await cluster.add(3)
   await cluster.settle()
-  const seenAt = (server = a): string | undefined => server!.node.members().find(({ name }) => name === 'server3')?.status
+  const seenAt = (server = a): string | undefined =>
+    server!.node.members().find(({ name }) => name === 'server3')?.status
   cluster.hub.partition(['server1', 'server2'], ['server3'])
   await cluster.until(() => seenAt(a) === 'dead' && seenAt(b) === 'dead', 30_000)
   await a!.node.forget('server3')
   await cluster.pass(1000)
   expect([seenAt(a), seenAt(b)]).toEqual([undefined, undefined])
   cluster.hub.heal()
-  expect(await cluster.until(() => seenAt(a) === 'alive' && seenAt(b) === 'alive', 60_000)).toBeDefined()
+  expect(
+    await cluster.until(() => seenAt(a) === 'alive' && seenAt(b) === 'alive', 60_000),
+  ).toBeDefined()
   await cluster.pass(5000)
   c!.kill()
   await cluster.pass(10_000)

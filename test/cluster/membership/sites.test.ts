@@ -1,8 +1,14 @@
-/** Several sites in virtual time. `../sites.ts` has their random histories, and `live/lines.test.ts` real processes. */
+/**
+ * Several sites in virtual time. `../sites.ts` has their random histories, and `live/lines.test.ts`
+ * real processes.
+ */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
 
-/** A head office, and a branch of one server that knows only the first one. Each server has a lamp with its name. */
+/**
+ * A head office, and a branch of one server that knows only the first one. Each server has a lamp
+ * with its name.
+ */
 async function startSites(officeCount: number, options: LineOptions) {
   const cluster = new VirtualCluster({ seed: 1 })
   const offices = await cluster.add(officeCount)
@@ -12,7 +18,8 @@ async function startSites(officeCount: number, options: LineOptions) {
   return { cluster, offices, line, branch }
 }
 
-const shows = ({ node }: VirtualServer, { name }: VirtualServer): boolean => node.get('device_state', name) !== undefined
+const shows = ({ node }: VirtualServer, { name }: VirtualServer): boolean =>
+  node.get('device_state', name) !== undefined
 
 test.for([3, 36])(
   'invariant 5: of %i servers with a far one, a silent near one is dropped within 3 s, and the far one after 15',
@@ -25,11 +32,17 @@ test.for([3, 36])(
     }
     const silent = offices.pop()!
     silent.kill({ power: true })
-    expect(await cluster.until(() => !offices.some((each) => shows(each, silent)), 3000, 10)).toBeDefined()
+    expect(
+      await cluster.until(() => !offices.some((each) => shows(each, silent)), 3000, 10),
+    ).toBeDefined()
     await cluster.pass(20_000)
     branch.kill({ power: true })
-    expect(await cluster.until(() => !offices.every((each) => shows(each, branch)), 10_000, 10)).toBeUndefined()
-    expect(await cluster.until(() => !offices.some((each) => shows(each, branch)), 5500, 10)).toBeDefined()
+    expect(
+      await cluster.until(() => !offices.every((each) => shows(each, branch)), 10_000, 10),
+    ).toBeUndefined()
+    expect(
+      await cluster.until(() => !offices.some((each) => shows(each, branch)), 5500, 10),
+    ).toBeDefined()
   },
 )
 

@@ -1,5 +1,6 @@
 /**
- * What the core relies on from every `Network`. The invariants are checked on the virtual network, so it must behave as the real one does.
+ * What the core relies on from every `Network`. The invariants are checked on the virtual network,
+ * so it must behave as the real one does.
  */
 import { once } from 'node:events'
 import { connect as connectTo, createServer, type AddressInfo, type Socket } from 'node:net'
@@ -26,11 +27,21 @@ function virtualMedium(): Medium {
   const clock = new VirtualClock()
   const lan = new VirtualLan(clock, seededRandom(1))
   lan.line(['far'], line)
-  return { network: (name) => new VirtualNetwork(lan, name), pass: (ms) => clock.advance(ms), overLine: async (address) => address }
+  return {
+    network: (name) => new VirtualNetwork(lan, name),
+    pass: (ms) => clock.advance(ms),
+    overLine: async (address) => address,
+  }
 }
 
 function loopback(): Medium {
-  const options = { cluster: 'acceptance', listen: ['/ip4/127.0.0.1/tcp/0'], mdns: false, clusterKeys: [], log: silentLog }
+  const options = {
+    cluster: 'acceptance',
+    listen: ['/ip4/127.0.0.1/tcp/0'],
+    mdns: false,
+    clusterKeys: [],
+    log: silentLog,
+  }
   return { network: () => new Libp2pNetwork(options), pass, overLine }
 }
 
@@ -41,7 +52,8 @@ async function overLine(address: string): Promise<string> {
     for await (const data of from as AsyncIterable<Buffer>) {
       for (let start = 0; start < data.length; start += 1400) {
         const packet = data.subarray(start, start + 1400)
-        busyUntil = Math.max(busyUntil, performance.now()) + (8 * packet.length) / line.kbitPerSecond
+        busyUntil =
+          Math.max(busyUntil, performance.now()) + (8 * packet.length) / line.kbitPerSecond
         const at = busyUntil + line.roundTripMs / 2
         written = written.then(() => pass(at - performance.now())).then(() => void to.write(packet))
       }
@@ -103,7 +115,8 @@ class Station {
 
   async ask(peer: string, question: string): Promise<string[]> {
     const parts: string[] = []
-    for await (const part of this.network.request(peer, Buffer.from(question))) parts.push(Buffer.from(part).toString())
+    for await (const part of this.network.request(peer, Buffer.from(question)))
+      parts.push(Buffer.from(part).toString())
     return parts
   }
 
@@ -122,7 +135,11 @@ describe.each([
 
   beforeEach(async () => {
     medium = open()
-    stations = [a, b, c] = [new Station(medium.network('a')), new Station(medium.network('b')), new Station(medium.network('c'))]
+    stations = [a, b, c] = [
+      new Station(medium.network('a')),
+      new Station(medium.network('b')),
+      new Station(medium.network('c')),
+    ]
     for (const station of stations) await station.start()
   })
   afterEach(async () => {
@@ -161,7 +178,12 @@ describe.each([
     expect(await settled(a.network.dial(b.network.addresses(), b.peer))).toBe(b.peer)
     expect(await settled(b.network.dial(a.network.addresses()))).toBe(a.peer)
     await medium.pass(300)
-    expect([a.connects, b.connects, a.disconnects, b.disconnects]).toEqual([[b.peer], [a.peer], [], []])
+    expect([a.connects, b.connects, a.disconnects, b.disconnects]).toEqual([
+      [b.peer],
+      [a.peer],
+      [],
+      [],
+    ])
 
     a.network.disconnect(b.peer)
     a.network.disconnect(b.peer)
@@ -180,7 +202,10 @@ describe.each([
     expect([a.connects, b.connects]).toEqual([[b.peer], [a.peer]])
   })
 
-  /** Publishes until a message arrives at all of them, because a new connection loses the first ones. */
+  /**
+   * Publishes until a message arrives at all of them, because a new connection loses the first
+   * ones.
+   */
   const deliver = async (from: Station, text: string, to: readonly Station[]): Promise<void> => {
     for (let count = 1; count <= 200; count += 1) {
       from.publish(`${text} ${count}`)
@@ -194,7 +219,8 @@ describe.each([
     await connect(a, b)
     await connect(c, b)
     await deliver(b, 'to all', [a, c])
-    for (const { messages } of [a, c]) expect(new Set(messages.map(({ neighbour }) => neighbour))).toEqual(new Set([b.peer]))
+    for (const { messages } of [a, c])
+      expect(new Set(messages.map(({ neighbour }) => neighbour))).toEqual(new Set([b.peer]))
     expect(b.messages).toEqual([])
   })
 
@@ -232,16 +258,22 @@ describe.each([
     await connect(a, b)
     a.network.greet!(b.peer)
     await happens(() => a.greetings.length > 0)
-    expect([a.greetings, b.greetings]).toEqual([[{ peer: b.peer, isAnswer: true }], [{ peer: a.peer, isAnswer: false }]])
+    expect([a.greetings, b.greetings]).toEqual([
+      [{ peer: b.peer, isAnswer: true }],
+      [{ peer: a.peer, isAnswer: false }],
+    ])
   })
 
   it('over a slow line, takes round trips for a handshake, and reports bytes before their message is whole', async () => {
     const far = new Station(medium.network('far'))
     stations.push(far)
     await far.start()
-    expect(await settled(far.network.dial([await medium.overLine(a.network.addresses()[0]!)]))).toBe(a.peer)
+    expect(
+      await settled(far.network.dial([await medium.overLine(a.network.addresses()[0]!)])),
+    ).toBe(a.peer)
     await happens(() => far.connects.length > 0 && a.connects.length > 0)
-    for (const { handshakesMs } of [a, far]) expect(handshakesMs[0]).toBeGreaterThan(4 * line.roundTripMs)
+    for (const { handshakesMs } of [a, far])
+      expect(handshakesMs[0]).toBeGreaterThan(4 * line.roundTripMs)
     far.network.greet!(a.peer)
     await happens(() => far.roundTripsMs.length > 0)
     expect(far.roundTripsMs[0]).toBeGreaterThan(0.9 * line.roundTripMs)
@@ -264,12 +296,15 @@ describe.each([
     await b.network.stop()
     // A host that failed as well refuses nothing, which the virtual network decides by chance.
     let isRefused = false
-    for (let attempt = 0; attempt < 50 && !isRefused; attempt += 1) isRefused = await a.network.isRefused(address!)
+    for (let attempt = 0; attempt < 50 && !isRefused; attempt += 1)
+      isRefused = await a.network.isRefused(address!)
     expect(isRefused).toBe(true)
   })
 })
 
-it('libp2p says that a host is connecting, until its connection carries messages, ends or stands still', async ({ onTestFinished }) => {
+it('libp2p says that a host is connecting, until its connection carries messages, ends or stands still', async ({
+  onTestFinished,
+}) => {
   const [a, b] = [new Station(loopback().network('a')), new Station(loopback().network('b'))]
   for (const station of [a, b]) {
     await station.start()

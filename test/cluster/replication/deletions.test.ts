@@ -1,4 +1,7 @@
-/** A deletion is final, and an expiry destroys nothing. `../lasting-values.ts` has the random histories. */
+/**
+ * A deletion is final, and an expiry destroys nothing. `../lasting-values.ts` has the random
+ * histories.
+ */
 import { defineChannel, type NodeOptions } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
@@ -6,7 +9,11 @@ import { libraryOf } from '../releases.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
-const notes = defineChannel({ name: 'notes', value: (value): value is string => typeof value === 'string', lasting: true })
+const notes = defineChannel({
+  name: 'notes',
+  value: (value): value is string => typeof value === 'string',
+  lasting: true,
+})
 const dayMs = 86_400_000
 
 async function startThree(options: NodeOptions = {}): Promise<[VirtualCluster, ...Servers]> {
@@ -16,7 +23,8 @@ async function startThree(options: NodeOptions = {}): Promise<[VirtualCluster, .
   return [cluster, ...servers]
 }
 
-const shown = (servers: readonly VirtualServer[], channel = db): unknown[] => servers.map(({ node }) => node.get(channel, 'CF/104'))
+const shown = (servers: readonly VirtualServer[], channel = db): unknown[] =>
+  servers.map(({ node }) => node.get(channel, 'CF/104'))
 const none = [undefined, undefined, undefined]
 
 test('invariant 12: a key that is deleted while a server is off over a weekend stays deleted', async () => {
@@ -110,18 +118,24 @@ test('invariant 13: the values of a server stay when all others have lost their 
 test.for([
   [db, 'dies'],
   ['notes', 'restarts'],
-])('invariant 12: a value of %s expires on all servers, although its author %s', async ([channel = '', what]) => {
-  const [cluster, a, b, c] = await startThree()
-  await a.node.set(channel, 'CF/104', 'brief', { ttlMs: 30_000 })
-  await cluster.pass(1000)
-  a.kill()
-  if (what === 'restarts') await a.start()
-  await cluster.pass(28_000)
-  expect(shown([b, c], channel)).toEqual(['brief', 'brief'])
-  const published = b.node.stats()['own_entries']
-  await cluster.pass(1100)
-  expect([shown([b, c], channel), b.node.stats()['own_entries']]).toEqual([[undefined, undefined], published])
-})
+])(
+  'invariant 12: a value of %s expires on all servers, although its author %s',
+  async ([channel = '', what]) => {
+    const [cluster, a, b, c] = await startThree()
+    await a.node.set(channel, 'CF/104', 'brief', { ttlMs: 30_000 })
+    await cluster.pass(1000)
+    a.kill()
+    if (what === 'restarts') await a.start()
+    await cluster.pass(28_000)
+    expect(shown([b, c], channel)).toEqual(['brief', 'brief'])
+    const published = b.node.stats()['own_entries']
+    await cluster.pass(1100)
+    expect([shown([b, c], channel), b.node.stats()['own_entries']]).toEqual([
+      [undefined, undefined],
+      published,
+    ])
+  },
+)
 
 test('a value for 30 s is shown for 30 s, and with its end, whether a clock is minutes ahead or behind, or jumps in a restart', async () => {
   const [cluster, a, b, c] = await startThree()
@@ -173,56 +187,67 @@ test('a value with a signal and a time to live ends everywhere with the next sta
   expect(shown([a, b, c])).toEqual(none)
 })
 
-test.for([db, 'notes'])('a head office without the channel %s relays the values of a branch that has left', async (channel) => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
-  await cluster.add(1, { channels: ['device_state'] })
-  const options = { channels: [db, notes], peers: ['server1'] }
-  const [first] = await cluster.add(1, options)
-  await first!.node.set(channel, 'CF/104', '0170')
-  await cluster.pass(5000)
-  await first!.stop()
-  const [second] = await cluster.add(1, options)
-  await cluster.letRun(second!.node.settled())
-  expect(shown([second!], channel)).toEqual(['0170'])
-})
+test.for([db, 'notes'])(
+  'a head office without the channel %s relays the values of a branch that has left',
+  async (channel) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
+    await cluster.add(1, { channels: ['device_state'] })
+    const options = { channels: [db, notes], peers: ['server1'] }
+    const [first] = await cluster.add(1, options)
+    await first!.node.set(channel, 'CF/104', '0170')
+    await cluster.pass(5000)
+    await first!.stop()
+    const [second] = await cluster.add(1, options)
+    await cluster.letRun(second!.node.settled())
+    expect(shown([second!], channel)).toEqual(['0170'])
+  },
+)
 
-test.for(['server3', entityIdOf(3)])('forget %s removes its messages also after the asking node has restarted', async (name) => {
-  const [cluster, a, b, c] = await startThree()
-  await c.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
-  await cluster.pass(2000)
-  c.kill()
-  await cluster.pass(5000)
-  await a.stop()
-  await a.start()
-  await cluster.pass(5000)
-  expect(await a.node.forget(name)).toBe(true)
-  await cluster.pass(2000)
-  for (const { node } of [a, b]) {
-    expect(node.list('mwi')).toEqual([])
-    expect(await cluster.letRun(node.check())).toMatchObject({ agreed: true })
-  }
-})
+test.for(['server3', entityIdOf(3)])(
+  'forget %s removes its messages also after the asking node has restarted',
+  async (name) => {
+    const [cluster, a, b, c] = await startThree()
+    await c.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
+    await cluster.pass(2000)
+    c.kill()
+    await cluster.pass(5000)
+    await a.stop()
+    await a.start()
+    await cluster.pass(5000)
+    expect(await a.node.forget(name)).toBe(true)
+    await cluster.pass(2000)
+    for (const { node } of [a, b]) {
+      expect(node.list('mwi')).toEqual([])
+      expect(await cluster.letRun(node.check())).toMatchObject({ agreed: true })
+    }
+  },
+)
 
-test.for(['0.3', '0.4', '0.5'] as const)('a node of %s shares values, deletions and expiries, and then rests', async (release) => {
-  const [cluster, a, b, old] = await startThree({ channels: ['mwi'] })
-  await old.stop()
-  old.release = await libraryOf(release)
-  await old.start()
-  const counts = { newMessages: 1, oldMessages: 0 }
-  for (let number = 0; number < 900; number += 1) void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
-  // All servers report this one for the first time.
-  for (const [newMessages, { node }] of [old, b, a].entries()) void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
-  await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
-  await cluster.pass(2000)
-  await b.stop()
-  await Promise.all([a.node.unset('mwi', '2@default'), old.node.unset('mwi', '0@default')])
-  await cluster.pass(20_000)
-  expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
-  expect(a.node.list('mwi')).toHaveLength(899)
-  const bytes = (): number => a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
-  const before = bytes()
-  await cluster.pass(60_000)
-  // The values of the server that has left alone have 30 kB.
-  expect(bytes() - before).toBeLessThan(20_000)
-})
+test.for(['0.3', '0.4', '0.5'] as const)(
+  'a node of %s shares values, deletions and expiries, and then rests',
+  async (release) => {
+    const [cluster, a, b, old] = await startThree({ channels: ['mwi'] })
+    await old.stop()
+    old.release = await libraryOf(release)
+    await old.start()
+    const counts = { newMessages: 1, oldMessages: 0 }
+    for (let number = 0; number < 900; number += 1)
+      void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
+    // All servers report this one for the first time.
+    for (const [newMessages, { node }] of [old, b, a].entries())
+      void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
+    await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
+    await cluster.pass(2000)
+    await b.stop()
+    await Promise.all([a.node.unset('mwi', '2@default'), old.node.unset('mwi', '0@default')])
+    await cluster.pass(20_000)
+    expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
+    expect(a.node.list('mwi')).toHaveLength(899)
+    const bytes = (): number => a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
+    const before = bytes()
+    await cluster.pass(60_000)
+    // The values of the server that has left alone have 30 kB.
+    expect(bytes() - before).toBeLessThan(20_000)
+  },
+)

@@ -1,4 +1,7 @@
-/** What lasting values cost follows the difference and the live values, counted in bytes and records. */
+/**
+ * What lasting values cost follows the difference and the live values, counted in bytes and
+ * records.
+ */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { defineChannel } from 'lampfield'
@@ -8,10 +11,16 @@ import { deletionsMax } from '../../../src/cluster/replication/lasting.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
-const bytesIn = (servers: readonly VirtualServer[]): number => servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
+const bytesIn = (servers: readonly VirtualServer[]): number =>
+  servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
 const bytesOn = ({ disk }: VirtualServer): number => JSON.stringify([...disk]).length
 
-async function fill(cluster: VirtualCluster, { node }: VirtualServer, channel: string, count: number): Promise<void> {
+async function fill(
+  cluster: VirtualCluster,
+  { node }: VirtualServer,
+  channel: string,
+  count: number,
+): Promise<void> {
   for (let number = 0; number < count; number += 1) {
     void node.set(channel, `name/${number}`, 'value')
     if (number % 1000 === 0) await cluster.pass(50)
@@ -21,7 +30,11 @@ async function fill(cluster: VirtualCluster, { node }: VirtualServer, channel: s
 
 test('one changed value among 100,000 costs a sync a few kB, and touches only the values of its bucket', async () => {
   let checks = 0
-  const notes = defineChannel({ name: 'notes', value: (value): value is string => (checks += 1) > 0 && value !== 0, lasting: true })
+  const notes = defineChannel({
+    name: 'notes',
+    value: (value): value is string => (checks += 1) > 0 && value !== 0,
+    lasting: true,
+  })
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b, c] = (await cluster.add(3, { channels: [notes] })) as Servers
   await fill(cluster, c, 'notes', 100_000)
@@ -63,31 +76,36 @@ test.for([0, 100])(
 /** A million take some minutes. */
 const names = Number(process.env['NAMES'] ?? 150_000)
 
-test(`invariant 7: memory and disk stay flat over ${names} names`, { timeout: 10 * names }, async () => {
-  setFlagsFromString('--expose-gc')
-  const heap = (): number => (runInNewContext('gc')(), process.memoryUsage().heapUsed)
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [server] = (await cluster.add(1, { channels: [db] })) as Servers
-  const sizes: (readonly [heap: number, disk: number])[] = []
-  for (let number = 1; number <= names; number += 1) {
-    void server.node.set(db, `call/${number}`, 'x')
-    if (number > 100) void server.node.unset(db, `call/${number - 100}`)
-    if (number % 500 === 0) await cluster.pass(100)
-    if (number !== 50_000 && number !== names) continue
-    await cluster.pass(65_000)
-    sizes.push([heap(), bytesOn(server)])
-  }
-  expect(server.disk.size).toBeLessThan(deletionsMax + 200)
-  expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(5e6)
-  expect(sizes[1]![1]).toBeLessThan(1.05 * sizes[0]![1])
-})
+test(
+  `invariant 7: memory and disk stay flat over ${names} names`,
+  { timeout: 10 * names },
+  async () => {
+    setFlagsFromString('--expose-gc')
+    const heap = (): number => (runInNewContext('gc')(), process.memoryUsage().heapUsed)
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [server] = (await cluster.add(1, { channels: [db] })) as Servers
+    const sizes: (readonly [heap: number, disk: number])[] = []
+    for (let number = 1; number <= names; number += 1) {
+      void server.node.set(db, `call/${number}`, 'x')
+      if (number > 100) void server.node.unset(db, `call/${number - 100}`)
+      if (number % 500 === 0) await cluster.pass(100)
+      if (number !== 50_000 && number !== names) continue
+      await cluster.pass(65_000)
+      sizes.push([heap(), bytesOn(server)])
+    }
+    expect(server.disk.size).toBeLessThan(deletionsMax + 200)
+    expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(5e6)
+    expect(sizes[1]![1]).toBeLessThan(1.05 * sizes[0]![1])
+  },
+)
 
 test('invariant 7: each of 10,000 runs that writes leaves less than 100 bytes on the other servers', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
   await cluster.settle()
   for (let run = 0; run < 10_000; run += 1) {
-    // A start reads the whole disk. A new entity ID begins a new writer just as a start does, and keeps the test quick.
+    // A start reads the whole disk. A new entity ID begins a new writer just as a start does, and
+    // keeps the test quick.
     if (run < 300) await writer.stop().then(() => writer.start())
     else await writer.node.useEntity(entityIdOf(run))
     for (const value of ['first', 'second']) await writer.node.set(db, 'desk/1', `${value} ${run}`)

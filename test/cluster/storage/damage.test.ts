@@ -27,12 +27,28 @@ async function writeRaw(store: string): Promise<void> {
 
 const cases: [name: string, code: string, change: (store: string) => unknown][] = [
   ['a manifest that is missing', 'store-damaged', (store) => rmSync(fileOf(store, /^MANIFEST/))],
-  ['a manifest that is overwritten', 'store-damaged', (store) => writeFileSync(fileOf(store, /^MANIFEST/), 'x'.repeat(100))],
+  [
+    'a manifest that is overwritten',
+    'store-damaged',
+    (store) => writeFileSync(fileOf(store, /^MANIFEST/), 'x'.repeat(100)),
+  ],
   ['a table that is missing', 'store-damaged', (store) => rmSync(fileOf(store, /\.ldb$/))],
-  ['a table that is cut off', 'store-damaged', (store) => writeFileSync(fileOf(store, /\.ldb$/), 'x')],
+  [
+    'a table that is cut off',
+    'store-damaged',
+    (store) => writeFileSync(fileOf(store, /\.ldb$/), 'x'),
+  ],
   ['a value that is not JSON', 'store-damaged', writeRaw],
-  ['a file FORMAT that is cut off', 'store-damaged', (store) => writeFileSync(join(store, 'FORMAT'), '{')],
-  ['a lock file that is a directory', 'data-directory-unusable', (store) => replace(join(store, 'LOCK'), mkdirSync)],
+  [
+    'a file FORMAT that is cut off',
+    'store-damaged',
+    (store) => writeFileSync(join(store, 'FORMAT'), '{'),
+  ],
+  [
+    'a lock file that is a directory',
+    'data-directory-unusable',
+    (store) => replace(join(store, 'LOCK'), mkdirSync),
+  ],
   [
     'a lock file that links to itself',
     'data-directory-unusable',

@@ -1,5 +1,13 @@
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statfsSync, unlinkSync, writeFileSync } from 'node:fs'
+import {
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  unlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
@@ -44,7 +52,10 @@ test('invariant 8: the last of several states is kept, also when the disk is slo
   const first = await start()
   const level: { batch(...args: any[]): any } = ClassicLevel.prototype
   const { batch } = level
-  const slow = vi.spyOn(level, 'batch').mockImplementationOnce(async function (this: unknown, ...args) {
+  const slow = vi.spyOn(level, 'batch').mockImplementationOnce(async function (
+    this: unknown,
+    ...args
+  ) {
     await pass(300)
     return batch.apply(this, args)
   })
@@ -75,62 +86,76 @@ test('a damaged store is reported and left as it is', async () => {
   const store = join(directory, 'store')
   unlinkSync(join(store, 'CURRENT'))
   const files = readdirSync(store)
-  await expect(start()).rejects.toMatchObject({ code: 'store-damaged', message: expect.stringContaining('restore a copy') })
+  await expect(start()).rejects.toMatchObject({
+    code: 'store-damaged',
+    message: expect.stringContaining('restore a copy'),
+  })
   expect(readdirSync(store)).toEqual(files)
 })
 
-test.runIf(has('root', 'mount'))('a full disk stops no lamp, and the state is written when there is room again', async () => {
-  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
-  try {
-    const node = await start()
-    const { bavail, bsize } = statfsSync(directory)
-    writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
-    // LevelDB has some room in the last block of its log.
-    const fill = async (): Promise<void> => {
-      for (let number = 0; number < 100; number += 1) await node.set('device_state', `Custom:${number}${'x'.repeat(400)}`, 'INUSE')
+test.runIf(has('root', 'mount'))(
+  'a full disk stops no lamp, and the state is written when there is room again',
+  async () => {
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
+    try {
+      const node = await start()
+      const { bavail, bsize } = statfsSync(directory)
+      writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
+      // LevelDB has some room in the last block of its log.
+      const fill = async (): Promise<void> => {
+        for (let number = 0; number < 100; number += 1)
+          await node.set('device_state', `Custom:${number}${'x'.repeat(400)}`, 'INUSE')
+      }
+      await expect(fill()).rejects.toMatchObject({ code: 'not-kept' })
+      await node.set('device_state', 'Custom:late', 'BUSY').catch(() => {})
+      expect(node.get('device_state', 'Custom:late')).toBe('BUSY')
+      await node.until(() => node.members()[0]!.alarms.length > 0)
+      unlinkSync(join(directory, 'filler'))
+      await node.until(() => node.members()[0]!.alarms.length === 0)
+      await node.stop()
+      const next = await start()
+      expect(next.get('device_state', 'Custom:late')).toBe('BUSY')
+      await next.stop()
+    } finally {
+      // After a failure the node still uses it.
+      execFileSync('umount', ['--lazy', directory])
     }
-    await expect(fill()).rejects.toMatchObject({ code: 'not-kept' })
-    await node.set('device_state', 'Custom:late', 'BUSY').catch(() => {})
-    expect(node.get('device_state', 'Custom:late')).toBe('BUSY')
-    await node.until(() => node.members()[0]!.alarms.length > 0)
-    unlinkSync(join(directory, 'filler'))
-    await node.until(() => node.members()[0]!.alarms.length === 0)
-    await node.stop()
-    const next = await start()
-    expect(next.get('device_state', 'Custom:late')).toBe('BUSY')
-    await next.stop()
-  } finally {
-    // After a failure the node still uses it.
-    execFileSync('umount', ['--lazy', directory])
-  }
-})
+  },
+)
 
-test.runIf(has('root', 'mount'))('a node starts on a full disk, with its kept states and an alarm', async () => {
-  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
-  try {
-    const first = await start()
-    const { entity } = first
-    await first.set('device_state', 'Custom:kept', 'INUSE')
-    await first.stop()
-    // LevelDB frees some room when it replaces its own notes.
-    rmSync(join(directory, 'store/LOG'))
-    const { bavail, bsize } = statfsSync(directory)
-    writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
-    const node = await start()
-    expect([node.entity, node.get('device_state', 'Custom:kept')]).toEqual([entity, 'INUSE'])
-    expect(node.members()[0]!.alarms).toEqual([expect.stringContaining('make room on the disk')])
-    await expect(node.unset('device_state', 'Custom:kept')).rejects.toMatchObject({ code: 'not-kept' })
-    await expect(node.set('device_state', 'Custom:late', 'BUSY')).rejects.toMatchObject({ code: 'not-kept' })
-    unlinkSync(join(directory, 'filler'))
-    await node.until(() => node.members()[0]!.alarms.length === 0)
-    await node.stop()
-    const next = await start()
-    expect(next.list('device_state')).toEqual([{ key: 'Custom:late', value: 'BUSY' }])
-    await next.stop()
-  } finally {
-    execFileSync('umount', ['--lazy', directory])
-  }
-})
+test.runIf(has('root', 'mount'))(
+  'a node starts on a full disk, with its kept states and an alarm',
+  async () => {
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
+    try {
+      const first = await start()
+      const { entity } = first
+      await first.set('device_state', 'Custom:kept', 'INUSE')
+      await first.stop()
+      // LevelDB frees some room when it replaces its own notes.
+      rmSync(join(directory, 'store/LOG'))
+      const { bavail, bsize } = statfsSync(directory)
+      writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
+      const node = await start()
+      expect([node.entity, node.get('device_state', 'Custom:kept')]).toEqual([entity, 'INUSE'])
+      expect(node.members()[0]!.alarms).toEqual([expect.stringContaining('make room on the disk')])
+      await expect(node.unset('device_state', 'Custom:kept')).rejects.toMatchObject({
+        code: 'not-kept',
+      })
+      await expect(node.set('device_state', 'Custom:late', 'BUSY')).rejects.toMatchObject({
+        code: 'not-kept',
+      })
+      unlinkSync(join(directory, 'filler'))
+      await node.until(() => node.members()[0]!.alarms.length === 0)
+      await node.stop()
+      const next = await start()
+      expect(next.list('device_state')).toEqual([{ key: 'Custom:late', value: 'BUSY' }])
+      await next.stop()
+    } finally {
+      execFileSync('umount', ['--lazy', directory])
+    }
+  },
+)
 
 test('a changed bit in the log of the store is an alarm, until the next start', async () => {
   const first = await start()
