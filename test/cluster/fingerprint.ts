@@ -1,0 +1,77 @@
+/**
+ * A hash of all that the nodes of a history do: their messages, dials, disk writes and events, with
+ * their times. A change that only restructures the engine keeps it.
+ */
+import { createHash } from 'node:crypto'
+import { VirtualServer } from '../../src/testing/virtual-cluster.ts'
+import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
+
+const calls = ['publish', 'request', 'dial', 'greet', 'graft', 'disconnect', 'isRefused'] as const
+
+/** The fields of each event that are hashed. Sentences are left out. */
+const events = {
+  change: ['channel', 'key', 'before', 'after', 'by'],
+  entry: ['channel', 'key', 'entity', 'value', 'time'],
+  member: ['entity', 'name', 'from', 'to'],
+  alarm: ['kind', 'entity', 'phase'],
+} as const
+
+export class Fingerprint {
+  #hash = createHash('sha1')
+
+  /** Watches all virtual clusters of this process. `onAction` gets each line that is hashed. */
+  constructor(readonly onAction: (line: string) => void) {
+    for (const call of calls) this.#watchCall(call)
+    this.#watchServers()
+
+    // Otherwise each reading of a clock would take time, and a tidier engine would be another one.
+    const { clock } = VirtualNetwork.prototype
+    VirtualNetwork.prototype.clock = function (machine) {
+      return clock.call(this, Object.create(machine, { workMs: { value: 0 } }))
+    }
+  }
+
+  /** Returns the hash of all since the last call. */
+  take(): string {
+    const digest = this.#hash.digest('hex').slice(0, 16)
+    this.#hash = createHash('sha1')
+    return digest
+  }
+
+  #add({ lan, name }: VirtualNetwork, action: string, details: readonly unknown[]): void {
+    const textOf = (detail: unknown): string =>
+      detail instanceof Uint8Array ? Buffer.from(detail).toString('base64') : JSON.stringify(detail)
+    const line = `${lan.clock.now()} ${name} ${action} ${details.map(textOf).join(' ')}\n`
+    this.#hash.update(line)
+    this.onAction(line)
+  }
+
+  #watchCall(call: (typeof calls)[number]): void {
+    const add = this.#add.bind(this)
+    const original: (...args: any[]) => any = VirtualNetwork.prototype[call]
+    VirtualNetwork.prototype[call] = function (this: VirtualNetwork, ...args: unknown[]) {
+      add(this, call, args)
+      return original.apply(this, args)
+    }
+  }
+
+  #watchServers(): void {
+    const add = this.#add.bind(this)
+    const { start } = VirtualServer.prototype
+    VirtualServer.prototype.start = function (options, onCreate) {
+      this.disk.set = (name, value) => {
+        add(this.network, 'write', [name, value])
+        return Map.prototype.set.call(this.disk, name, value)
+      }
+      return start.call(this, options, (node) => {
+        for (const [name, fields] of Object.entries(events)) {
+          node.addEventListener(name as keyof typeof events, ({ detail }: { detail: any }) => {
+            const details = fields.map((field) => detail[field])
+            add(this.network, name, details)
+          })
+        }
+        onCreate?.(node)
+      })
+    }
+  }
+}
