@@ -1,0 +1,138 @@
+/** Opens connections to addresses, and finds out why an address gives none that is of use. */
+import { setImmediate } from 'node:timers/promises'
+import type { Connection } from '@libp2p/interface'
+import { multiaddr } from '@multiformats/multiaddr'
+import { hostOf } from './address.ts'
+import type { Connections } from './connections.ts'
+import type { GossipTopic } from './gossip-topic.ts'
+import { respondedEvent, type Libp2pNode } from './libp2p-node.ts'
+import { limits } from './limits.ts'
+import type { NetworkHandlers } from './network.ts'
+import type { Openings } from './openings.ts'
+import { probePort } from './port-probe.ts'
+import { clusterOf, type Protocols } from './protocols.ts'
+
+export interface ConnectorOptions {
+  readonly node: Libp2pNode
+  readonly protocols: Protocols
+  readonly connections: Connections
+  readonly openings: Openings
+  readonly topic: GossipTopic
+  readonly handlers: Pick<NetworkHandlers, 'onObstacle' | 'onUnused'>
+  /** Cancels the probes, which libp2p does not know of. */
+  readonly signal: AbortSignal
+}
+
+export class Connector {
+  readonly #options: ConnectorOptions
+  readonly #ofOtherClusters = new WeakSet<Connection>()
+
+  /** Create it before the node starts. */
+  constructor(options: ConnectorOptions) {
+    this.#options = options
+    options.node.addEventListener('peer:identify', ({ detail }) => {
+      this.#checkCluster(detail.connection, detail.protocols)
+    })
+  }
+
+  /** See `Network.dial`. */
+  async dial(
+    addresses: readonly string[],
+    peer: string | undefined,
+    responseMs: number,
+  ): Promise<string | undefined> {
+    // Trap: given all addresses, libp2p waits its whole time for each one that does not respond.
+    for (const address of addresses) {
+      try {
+        const connection = await this.#connect(address, peer, responseMs)
+        this.#closeIfUnused(connection)
+        return connection.remotePeer.toString()
+      } catch (error) {
+        // All servers can have the same list of peers. libp2p does not connect a node with itself.
+        const isSelf = (error as Error).name === 'InvalidPeerIdError'
+        if (isSelf) return this.#options.node.peerId.toString()
+      }
+    }
+    return undefined
+  }
+
+  async #connect(
+    address: string,
+    peer: string | undefined,
+    responseMs: number,
+  ): Promise<Connection> {
+    const { node, connections } = this.#options
+
+    // Trap: without a peer ID, libp2p makes a whole handshake before it notices that it has this
+    // connection already.
+    const open = peer === undefined ? connections.at(address) : undefined
+    if (open !== undefined) return open
+
+    let respondedAt: number | undefined
+    const onProgress = ({ type }: { readonly type: string }): void => {
+      if (type === respondedEvent) respondedAt = performance.now()
+    }
+
+    const timeout = new AbortController()
+    const abortIfSilent = async (): Promise<void> => {
+      // A process that was stalled reads its sockets after its timers.
+      await setImmediate()
+      if (respondedAt === undefined) timeout.abort()
+    }
+    const timer = setTimeout(() => void abortIfSilent(), responseMs)
+
+    try {
+      const target = multiaddr(peer === undefined ? address : `${address}/p2p/${peer}`)
+      return await node.dial(target, { signal: timeout.signal, onProgress })
+    } catch (error) {
+      if (respondedAt !== undefined && isClosedByPeer(error)) {
+        void this.#explainClose(address, responseMs, performance.now() - respondedAt)
+      }
+      throw error
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+
+  /**
+   * If the messages of an old connection do not arrive, it is dead, or gossipsub does not use it.
+   */
+  #closeIfUnused(connection: Connection): void {
+    const { connections, openings, topic, handlers } = this.#options
+    const peer = connection.remotePeer.toString()
+    const silenceMaxMs = limits.unusedMs(connections.handshakeMsOf(connection))
+    if (topic.isNeighbour(peer) || openings.isProgressing(peer, silenceMaxMs)) return
+
+    connections.close(connection)
+    if (!this.#ofOtherClusters.has(connection)) handlers.onUnused?.(peer)
+  }
+
+  /**
+   * The other side closed the handshake after `afterMs`. A node with another key does so when it
+   * has read the first bytes, and not before.
+   */
+  async #explainClose(address: string, responseMs: number, afterMs: number): Promise<void> {
+    const { handlers, signal } = this.#options
+    const holdMs = afterMs + limits.responseMs(0) / 2
+    const answer = await probePort(address, responseMs, holdMs, signal)
+
+    const host = hostOf(address)
+    if (answer === 'open') handlers.onObstacle?.({ kind: 'cluster-key', host })
+    if (answer === 'closed') handlers.onObstacle?.({ kind: 'no-node', host })
+  }
+
+  /** A node of another cluster can connect, and then sends nothing. */
+  #checkCluster(connection: Connection, supported: readonly string[]): void {
+    const { protocols, handlers } = this.#options
+    const cluster = clusterOf(supported)
+    if (cluster === undefined || supported.includes(protocols.sync)) return
+
+    this.#ofOtherClusters.add(connection)
+    const host = hostOf(connection.remoteAddr.toString())
+    handlers.onObstacle?.({ kind: 'cluster-name', host, cluster })
+  }
+}
+
+/** The layers of libp2p report this with errors of several classes, some of them wrapped. */
+const isClosedByPeer = (error: unknown): boolean =>
+  /ECONNRESET|EPIPE|Unexpected ?EOF|closed/i.test(String(error))

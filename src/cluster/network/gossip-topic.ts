@@ -1,0 +1,129 @@
+/** The cluster's one topic in gossipsub. A peer is a neighbour once it has subscribed to it. */
+import { hash } from 'node:crypto'
+import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
+import type { PeerId } from '@libp2p/interface'
+import type { Libp2pNode } from './libp2p-node.ts'
+import type { NetworkHandlers } from './network.ts'
+
+const publishMaxBytes = 1_000_000
+
+export class GossipTopic {
+  readonly counts = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0 }
+  readonly #name: string
+  /** The host of each neighbour. */
+  readonly #hosts = new Map<string, string>()
+  /** The score of each neighbour that must be in the mesh. */
+  readonly #grafted = new Map<string, number>()
+
+  constructor(name: string) {
+    this.#name = name
+  }
+
+  /** The service for libp2p. */
+  service(): ReturnType<typeof gossipsub> {
+    return gossipsub({
+      // The messages contain their own signature.
+      globalSignaturePolicy: 'StrictNoSign',
+      msgIdFn: ({ data }) => hash('sha1', data, 'buffer'),
+      msgIdToStrFn: (id) => Buffer.from(id).toString('latin1'),
+      seenTTL: 30_000,
+
+      // The author sends to all its neighbours.
+      floodPublish: true,
+      batchPublish: true,
+      allowPublishToZeroTopicPeers: true,
+      fallbackToFloodsub: false,
+      // Otherwise gossipsub remembers 1,000 topics for each peer that names them.
+      allowedTopics: [this.#name],
+      // Trap: this buffer is unlimited by default.
+      maxOutboundBufferSize: 4 * publishMaxBytes,
+      maxInboundDataLength: 2 * publishMaxBytes,
+
+      // Trap: the timer of the heartbeat outlives the node, and the process cannot exit before.
+      heartbeatInterval: 250,
+      // Forwarding needs few links, and `graft` adds those that it cannot do without.
+      D: 6,
+      Dlo: 6,
+      Dhi: 1000,
+      Dout: 1,
+      Dscore: 1,
+      pruneBackoff: 5000,
+      // Otherwise each new link rewrites the record of its peer, which Lampfield never reads.
+      tagMeshPeers: false,
+
+      // A sync fetches lost messages, so gossipsub need not advertise them.
+      Dlazy: 0,
+      gossipFactor: 0,
+      // Otherwise each message causes another one to each neighbour, which only saves duplicates.
+      idontwantMinDataSize: 1e9,
+
+      scoreParams: {
+        // Trap: by default 12 nodes on one address lower each other's score until all are silent.
+        IPColocationFactorWeight: 0,
+        behaviourPenaltyWeight: 0,
+        appSpecificScore: (peer) => this.#grafted.get(peer) ?? 0,
+      },
+      // Each heartbeat grafts the peers that score above the median of the mesh. Trap:
+      // `directPeers` is fixed at the start.
+      opportunisticGraftTicks: 1,
+      scoreThresholds: { opportunisticGraftThreshold: Number.MAX_VALUE },
+    })
+  }
+
+  /** Reports the neighbours and messages of a node. Call it before the node starts. */
+  listen(
+    node: Libp2pNode,
+    handlers: Pick<NetworkHandlers, 'onConnect' | 'onDisconnect' | 'onMessage'>,
+  ): void {
+    const { pubsub } = node.services
+
+    pubsub.addEventListener('subscription-change', ({ detail }) => {
+      const peer = detail.peerId.toString()
+      const [connection] = node.getConnections(detail.peerId)
+      // Trap: the event also comes for a node of another cluster, with an empty list. This node
+      // would wait for its states for ever.
+      const isOfCluster = detail.subscriptions.length > 0
+      if (connection === undefined || this.#hosts.has(peer) || !isOfCluster) return
+
+      this.#hosts.set(peer, connection.remoteAddr.toString().replace(/\/tcp\/.*/, ''))
+      handlers.onConnect(peer, Date.now() - connection.timeline.open)
+    })
+
+    node.addEventListener('peer:disconnect', ({ detail }) => {
+      const peer = detail.toString()
+      const host = this.#hosts.get(peer)
+      this.#hosts.delete(peer)
+      this.#grafted.delete(peer)
+      if (host !== undefined) handlers.onDisconnect(peer, host)
+    })
+
+    // Only the validator learns which neighbour delivered a message, and decides on forwarding.
+    pubsub.topicValidators.set(this.#name, (neighbour: PeerId, { data }: Message) => {
+      this.counts.messagesIn += 1
+      this.counts.bytesIn += data.length
+      const isForwarded = handlers.onMessage(data, neighbour.toString())
+      return isForwarded ? TopicValidatorResult.Accept : TopicValidatorResult.Ignore
+    })
+  }
+
+  isNeighbour(peer: string): boolean {
+    return this.#hosts.has(peer)
+  }
+
+  publish(node: Libp2pNode, data: Uint8Array): void {
+    // Trap: a message above the receiver's limit closes gossipsub's stream for good.
+    if (data.length > publishMaxBytes) {
+      throw new RangeError(`a message of ${data.length} bytes is too large`)
+    }
+
+    this.counts.messagesOut += 1
+    this.counts.bytesOut += data.length * this.#hosts.size
+    // Publishing fails while the node stops.
+    node.services.pubsub.publish(this.#name, data).catch(() => {})
+  }
+
+  graft(peer: string): void {
+    if (!this.#hosts.has(peer)) return
+    this.#grafted.set(peer, 1 + Math.max(0, ...this.#grafted.values()))
+  }
+}

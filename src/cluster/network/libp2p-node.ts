@@ -1,0 +1,125 @@
+/**
+ * The configuration of libp2p. In this folder, a comment that begins with "Trap" explains what
+ * fails in a cluster without its line. These comments are true for libp2p 3.5.2, gossipsub 17.2.2
+ * and yamux 8.0.3. After an upgrade, check each one in the library, and delete those that are not.
+ */
+import './compat-node-20.ts'
+import { getCiphers } from 'node:crypto'
+import type { gossipsub, GossipSub } from '@chainsafe/libp2p-gossipsub'
+import { noise, pureJsCrypto } from '@chainsafe/libp2p-noise'
+import { yamux } from '@chainsafe/libp2p-yamux'
+import { privateKeyFromRaw } from '@libp2p/crypto/keys'
+import { identify, type Identify } from '@libp2p/identify'
+import type { ConnectionGater, ConnectionProtector, Libp2p } from '@libp2p/interface'
+import { tcp } from '@libp2p/tcp'
+import { createLibp2p } from 'libp2p'
+import { reachable } from './address.ts'
+import { joinedWrites, withFewerWrites } from './fewer-writes.ts'
+import type { Identity } from './identity.ts'
+import { limits } from './limits.ts'
+
+export type Libp2pNode = Libp2p<{ identify: Identify; pubsub: GossipSub; addresses: OwnAddresses }>
+
+type Components = Parameters<ReturnType<typeof identify>>[0]
+
+export interface Libp2pNodeOptions {
+  readonly identity: Identity
+  readonly listen: readonly string[]
+  readonly pubsub: ReturnType<typeof gossipsub>
+  readonly gater: ConnectionGater
+  /** Applies the cluster key, if there is one. */
+  readonly privateNetwork: Pick<ConnectionProtector, 'protect'> | undefined
+}
+
+/** The progress event of a dial whose address has responded. */
+export const respondedEvent = 'lampfield:responded'
+
+/** Returns a node that is not started. */
+export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode> {
+  const { identity, listen, pubsub, gater, privateNetwork } = options
+
+  // Trap: Bun lacks the cipher that noise takes from Node.js for long messages, and the connection
+  // then fails without an error.
+  const encrypter = noise(
+    getCiphers().includes('chacha20-poly1305') ? {} : { crypto: pureJsCrypto },
+  )
+
+  // Trap: libp2p aborts a stream with 4 MiB of unread data, but the default window grows to 16 MiB.
+  const muxer = yamux({
+    enableKeepAlive: false,
+    streamOptions: { maxStreamWindowSize: 2 * 1024 * 1024 },
+  })
+
+  return createLibp2p({
+    // Trap: a peer could connect before the listeners of the node exist.
+    start: false,
+    privateKey: privateKeyFromRaw(identity.key),
+    addresses: { listen: [...listen] },
+    transports: [tcp()],
+    connectionEncrypters: [encrypter],
+    streamMuxers: [() => withFewerWrites(muxer())],
+    connectionGater: gater,
+    connectionProtector: ({ events }) => {
+      // Trap: a second after a listener has opened or closed, libp2p updates its own peer record,
+      // and the process cannot exit before. Lampfield never reads that record.
+      for (const type of ['transport:listening', 'transport:close'] as const) {
+        events.addEventListener(type, (event) => event.stopImmediatePropagation())
+      }
+      return protectorOf(privateNetwork)
+    },
+    connectionManager: {
+      // Trap: by default libp2p resets the sixth connection per second from one address.
+      inboundConnectionThreshold: 1000,
+      // A handshake on a slow link holds its place for long.
+      maxIncomingPendingConnections: 32,
+      // Trap: this timeout covers the whole handshake, also in a dial that has a signal.
+      addressDialTimeout: limits.stepMs,
+      inboundUpgradeTimeout: limits.stepMs,
+      inboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
+      outboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
+    },
+    // Trap: the monitor takes a stall of this process for the death of all peers.
+    connectionMonitor: { enabled: false },
+    services: {
+      // Trap: if identify fails, gossipsub never uses the connection.
+      identify: identify({ timeout: limits.stepMs }),
+      pubsub,
+      addresses: (components: Components) => new OwnAddresses(components.addressManager),
+    },
+  })
+}
+
+function protectorOf(privateNetwork: Libp2pNodeOptions['privateNetwork']): ConnectionProtector {
+  return {
+    async protect(connection, options) {
+      // Trap: libp2p's own first progress event comes after the cluster key, a round trip later.
+      const { onProgress } = (options ?? {}) as { onProgress?: (event: Event) => void }
+      onProgress?.(new Event(respondedEvent))
+
+      return privateNetwork?.protect(connection) ?? joinedWrites(connection)
+    },
+  }
+}
+
+/** The addresses that this node listens on. It is a service, since only those get the manager. */
+class OwnAddresses {
+  readonly #manager: Components['addressManager']
+  #lastKnown: readonly string[] = []
+
+  constructor(manager: Components['addressManager']) {
+    this.#manager = manager
+  }
+
+  list(): string[] {
+    try {
+      // Trap: `getMultiaddrs` leaves public addresses out until another peer has confirmed them.
+      const all = this.#manager.getAddressesWithMetadata()
+      const listening = all.filter(({ type }) => type === 'transport')
+      this.#lastKnown = reachable(listening.map(({ multiaddr }) => multiaddr))
+    } catch {
+      // Trap: libp2p lists the network interfaces for each call, which fails while no file
+      // descriptor is free.
+    }
+    return [...this.#lastKnown]
+  }
+}

@@ -1,0 +1,89 @@
+/** The transport of syncs: a stream carries one request, and then the parts of its response. */
+import { setImmediate } from 'node:timers/promises'
+import type { Connection, Stream } from '@libp2p/interface'
+import * as lp from 'it-length-prefixed'
+import { pipe } from 'it-pipe'
+import { LampfieldError } from '../../model/error.ts'
+import { limits } from './limits.ts'
+import { partMaxBytes } from './network.ts'
+
+/** How many syncs a connection carries at a time, in each direction. */
+export const syncStreamsMax = 256
+
+/** A response up to this size is one packet. A longer one lets other events pass between parts. */
+const shortResponseBytes = 16 * 1024
+
+/** Sends a request, and yields the parts of the response. */
+export async function* requestOn(
+  connection: Connection,
+  protocol: string,
+  request: Uint8Array,
+): AsyncGenerator<Uint8Array> {
+  const stream = await connection.newStream(protocol, {
+    signal: AbortSignal.timeout(limits.stepMs),
+    maxOutboundStreams: syncStreamsMax,
+  })
+
+  // On a slow link a long response takes its time, so only silence aborts it.
+  const silence = setTimeout(() => {
+    stream.abort(
+      new LampfieldError('peer-unreachable', `no answer within ${limits.stepMs / 1000} s`),
+    )
+  }, limits.stepMs)
+
+  try {
+    await pipe([request], encode, sendTo(stream))
+
+    let bytes = 0
+    for await (const part of decode(stream)) {
+      silence.refresh()
+      yield part.subarray()
+
+      // Many parts can have arrived together, and each takes its time to unpack.
+      bytes += part.byteLength
+      if (bytes > shortResponseBytes) await setImmediate()
+    }
+  } finally {
+    clearTimeout(silence)
+  }
+}
+
+/** Reads the request of a stream, and sends the parts that `respond` makes of it. */
+export async function respondOn(
+  stream: Stream,
+  respond: (request: Uint8Array) => Iterable<Uint8Array>,
+): Promise<void> {
+  try {
+    for await (const request of decode(stream)) {
+      await pipe(respond(request.subarray()), encode, sendTo(stream))
+      return
+    }
+  } catch (error) {
+    stream.abort(error as Error)
+  }
+}
+
+interface Part {
+  readonly byteLength: number
+  subarray(): Uint8Array
+}
+
+const encode = (source: Iterable<Uint8Array>): Iterable<Uint8Array> =>
+  lp.encode(source, { maxDataLength: partMaxBytes })
+
+const decode = (stream: Stream): AsyncIterable<Part> =>
+  lp.decode(stream, { maxDataLength: partMaxBytes })
+
+/** Writes to a stream at the pace of the reader, and closes it for writing. */
+function sendTo(stream: Stream) {
+  return async (source: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> => {
+    let bytes = 0
+    for await (const part of source) {
+      if (!stream.send(part)) await stream.onDrain()
+
+      bytes += part.length
+      if (bytes > shortResponseBytes) await setImmediate()
+    }
+    await stream.close()
+  }
+}
