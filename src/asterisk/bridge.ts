@@ -4,7 +4,7 @@
  */
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { dockerAddresses } from '../cluster/network/identity.ts'
-import { lineMs } from '../cluster/membership/timeouts.ts'
+import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
 import type { Node } from '../cluster/node.ts'
 import type { MemberView } from '../cluster/views.ts'
 import type { DeviceState } from '../model/device-state.ts'
@@ -47,7 +47,7 @@ const lifetimesMax = 2.5
  * A node that starts switches off no lamp in Asterisk until it has joined, within these times.
  * Servers behind slow links need long.
  */
-const settleMs = { least: 5000, most: 2 * lineMs(Number.POSITIVE_INFINITY) }
+const settleMs = { least: 5000, most: 2 * wanTimeoutRangeMs.max }
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
 const savedMaxMs = 60_000

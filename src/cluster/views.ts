@@ -1,9 +1,9 @@
 /** The plain data that a node returns and emits. */
 import type { ChannelRole, SummaryOf, ValueOf } from '../model/channel.ts'
 import type { EntityId } from '../model/entity-id.ts'
-import type { MemberStatus } from './membership/failure-detector.ts'
 
-export type { MemberStatus }
+/** `self` is this node. The reducer uses the entries of alive and suspect members. */
+export type MemberStatus = 'self' | 'alive' | 'suspect' | 'dead' | 'left'
 
 /** A member as listings show it. Like all views it is plain data and can be printed as JSON. */
 export interface MemberView {
@@ -11,6 +11,8 @@ export interface MemberView {
   readonly name: string
   readonly peer: string
   readonly status: MemberStatus
+  /** Why it is suspect or dead, such as "its port is closed". */
+  readonly reason?: string
   /** Whether it stands by: see `Node.standBy`. */
   readonly standby: boolean
   /**
@@ -40,6 +42,8 @@ export interface MemberView {
   readonly entries: number
   /** What an administrator should know about it, as sentences. */
   readonly alarms: readonly string[]
+  /** The same alarms as data. A node always gives them. */
+  readonly alarmDetails?: readonly Alarm[]
   /** The metadata of its application: see `Node.introduce`. */
   readonly facts: Readonly<Record<string, string>>
 }
@@ -180,10 +184,12 @@ export interface MemberEvent {
   /** Undefined for a new member. */
   readonly from: MemberStatus | undefined
   readonly to: MemberStatus
+  /** As in `MemberView`. */
+  readonly reason?: string
 }
 
 /** A condition that needs an administrator. */
-export interface AlarmEvent {
+export interface Alarm {
   readonly kind:
     | 'entity-conflict'
     | 'entry-limit'
@@ -197,9 +203,26 @@ export interface AlarmEvent {
     | 'stalled'
     | 'heartbeat-differs'
     | 'partner-missing'
+  /** Tells it from other alarms of its kind, and stays the same while it lasts. */
+  readonly subject: string
+  /** Of the kind `alone`: what keeps this server from the others. */
+  readonly cause?:
+    | 'offline'
+    | 'firewall'
+    | 'unanswered'
+    | 'port-taken'
+    | 'cluster-key'
+    | 'no-node'
+    | 'cluster-name'
   readonly entity: EntityId
+  /** For people: the condition and its remedy. */
   readonly sentence: string
-  /** Each alarm is emitted when it is raised, and when it clears. */
+}
+
+/** An alarm is raised, or clears. */
+export interface AlarmEvent extends Omit<Alarm, 'subject'> {
+  /** As in `Alarm`. A node always gives it. */
+  readonly subject?: string
   readonly phase: 'begun' | 'over'
 }
 

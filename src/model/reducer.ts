@@ -14,6 +14,9 @@ export interface Entry<Value = unknown> {
 /** At least one entry, each of another entity, sorted by entity ID. */
 export type Entries<Value> = readonly [Entry<Value>, ...Entry<Value>[]]
 
+export const isSome = <Value>(entries: readonly Entry<Value>[]): entries is Entries<Value> =>
+  entries.length > 0
+
 /**
  * Combines the entries of all live nodes for one key into its cluster state. `reduce` must be a
  * pure function of the entries: every node calls it for itself, and all must get the same result.

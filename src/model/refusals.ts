@@ -5,7 +5,7 @@
  */
 import { reducerOf, type AnyChannel } from './channel.ts'
 import type { EntityId } from './entity-id.ts'
-import { latestReducer, newestOf, type Entries, type Entry } from './reducer.ts'
+import { isSome, latestReducer, newestOf, type Entries, type Entry } from './reducer.ts'
 import { messageOf, refusalOf } from './value.ts'
 
 /** A value of another node that does not count here, and why. */
@@ -86,5 +86,3 @@ function attempt(call: () => unknown): Attempt {
     return { error: messageOf(error) }
   }
 }
-
-const isSome = (entries: readonly Entry[]): entries is Entries<unknown> => entries.length > 0

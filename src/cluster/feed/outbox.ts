@@ -1,24 +1,27 @@
 /** The changes of this node that wait for a commit. */
-import { deleted, type Change, type Key } from './segment.ts'
+import { withdrawn, type Change, type Key } from './segment.ts'
 
-/**
- * With more overwritten values or missing updates than this waiting, only the last value of each
- * key is reported.
- */
+/** Of more overwritten values or missing updates, only the last value of each key is reported. */
 export const backlogMax = 64
 
 /** How much a commit can still write. */
-export interface Room {
-  changes: number
-  characters: number
-}
+export class Budget {
+  #changes: number
+  #characters: number
 
-export const hasRoom = (room: Room): boolean => room.changes > 0 && room.characters > 0
+  constructor({ changes, characters }: { readonly changes: number; readonly characters: number }) {
+    this.#changes = changes
+    this.#characters = characters
+  }
 
-/** Takes the room for one change. */
-export function fill(room: Room, { key, text }: Change): void {
-  room.changes -= 1
-  room.characters -= key.length + text.length
+  get isLeft(): boolean {
+    return this.#changes > 0 && this.#characters > 0
+  }
+
+  spend({ key, text }: Change): void {
+    this.#changes -= 1
+    this.#characters -= key.length + text.length
+  }
 }
 
 interface Waiting extends Change {
@@ -29,10 +32,8 @@ interface Waiting extends Change {
 
 export class Outbox {
   /** In their order. */
-  #changes: Waiting[] = []
-  /**
-   * The last one of each channel and key. One map would have to join both names for each look-up.
-   */
+  readonly #changes: Waiting[] = []
+  /** The last change by channel and key. One map would have to join both names for each look-up. */
   readonly #last = new Map<string, Map<string, Waiting>>()
   #transaction = 0
   #overwrittenCount = 0
@@ -46,45 +47,63 @@ export class Outbox {
     return this.#last.get(channel)?.get(key)?.text
   }
 
-  /** Those that get an entry. */
+  /** The keys that get an entry. */
   keys(): Key[] {
-    return [...this.#last.values()].flatMap((changes) =>
-      [...changes.values()].filter(({ text }) => text !== deleted),
-    )
+    const last = [...this.#last.values()].flatMap((changes) => [...changes.values()])
+    return last.filter(({ text }) => text !== withdrawn)
   }
 
   add(channel: string, key: string, text: string): void {
-    const last = this.#last.get(channel) ?? this.#last.set(channel, new Map()).get(channel)!
+    let last = this.#last.get(channel)
+    if (last === undefined) {
+      last = new Map()
+      this.#last.set(channel, last)
+    }
+
     const before = last.get(key)
-    if (before !== undefined) this.#overwrittenCount += 1
-    if (before !== undefined && this.#overwrittenCount > backlogMax)
-      return void (before.text = text)
-    if (before?.transaction === this.#transaction) this.#transaction += 1
+    if (before !== undefined) {
+      this.#overwrittenCount += 1
+      if (this.#overwrittenCount > backlogMax) {
+        before.text = text
+        return
+      }
+      if (before.transaction === this.#transaction) this.#transaction += 1
+    }
+
     const change = { channel, key, text, transaction: this.#transaction }
     last.set(key, change)
     this.#changes.push(change)
   }
 
-  /** Takes as many changes as there is room for, by transaction. */
-  take(room: Room): Change[][] {
-    const transactions: Waiting[][] = []
+  /** Takes as many changes as the budget allows, by transaction. */
+  take(budget: Budget): Change[][] {
+    const transactions = new Map<number, Change[]>()
     let count = 0
-    for (; count < this.#changes.length && hasRoom(room); count += 1) {
-      const change = this.#changes[count]!
-      if (change.transaction !== this.#changes[count - 1]?.transaction) transactions.push([])
-      transactions.at(-1)!.push(change)
-      fill(room, change)
+    for (const change of this.#changes) {
+      if (!budget.isLeft) break
+      budget.spend(change)
+      count += 1
+
+      const others = transactions.get(change.transaction)
+      if (others === undefined) transactions.set(change.transaction, [change])
+      else others.push(change)
     }
-    const taken = this.#changes.splice(0, count)
+
+    this.#remove(count)
+    return [...transactions.values()]
+  }
+
+  #remove(count: number): void {
+    const removed = this.#changes.splice(0, count)
     if (this.size === 0) {
       this.#last.clear()
       this.#overwrittenCount = 0
-    } else {
-      for (const change of taken) {
-        const last = this.#last.get(change.channel)!
-        if (last.get(change.key) === change) last.delete(change.key)
-      }
+      return
     }
-    return transactions
+
+    for (const change of removed) {
+      const last = this.#last.get(change.channel)
+      if (last?.get(change.key) === change) last.delete(change.key)
+    }
   }
 }

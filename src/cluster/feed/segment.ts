@@ -7,6 +7,7 @@ import * as decoding from 'lib0/decoding'
 import * as encoding from 'lib0/encoding'
 import * as Y from 'yjs'
 import type { Stamp } from '../../model/registers.ts'
+import { Withdrawals } from './compat-0.2.ts'
 
 /** A value, and the time when it was set. That of a lasting key has a stamp. */
 export type Stored = readonly [value: unknown, time: number, ...Stamp]
@@ -23,8 +24,9 @@ export interface Change extends Key {
   readonly text: string
 }
 
-/** The text of a deleted key. It hides the value that an older segment can still hold. */
-export const deleted = ''
+/** The text of a withdrawn key. It hides the value that an older segment can still hold. */
+export const withdrawn = ''
+
 /**
  * Updates are stored in blocks of at least this size, so that reading the newest ones does not
  * touch the older ones.
@@ -37,93 +39,84 @@ export const emptyHash: Uint8Array = new Uint8Array(32)
 export const chain = (hash: Uint8Array, update: Uint8Array): Uint8Array =>
   digest('sha256', Buffer.concat([hash, update]), 'buffer')
 
+/** What an update has written. */
+interface Applied {
+  readonly keys: readonly Key[]
+  /** Whether the segment had none of these keys before. */
+  readonly areNew: boolean
+}
+
 export class Segment {
+  /** Covers all its updates. */
+  hash: Uint8Array = emptyHash
   // Yjs would make a random ID for each document.
   readonly #document = new Y.Doc({ guid: 'segment' })
   readonly #maps = new Map<string, Y.Map<string>>()
+  /** The updates, but for the newest ones. `end` is the length of the feed after a block. */
   readonly #blocks: { readonly end: number; readonly bytes: Uint8Array }[] = []
-  #newest = encoding.createEncoder()
-  #count = 0
+  #newestUpdates = encoding.createEncoder()
+  #updateCount = 0
   #liveCount = 0
   #writeCount = 0
-  hash: Uint8Array = emptyHash
-
-  /** The keys that the author has written as deleted. */
-  readonly deletions = new Set<string>()
+  readonly #withdrawals: Withdrawals
 
   /** `start` is the number of updates in the feed before this segment. */
   constructor(
     readonly start: number,
-    /** Those of the segment before. */
-    readonly earlierDeletions: ReadonlySet<string> = new Set(),
-  ) {}
+    withdrawals: Withdrawals = new Withdrawals(),
+  ) {
+    this.#withdrawals = withdrawals
+  }
 
   get length(): number {
-    return this.start + this.#count
+    return this.start + this.#updateCount
   }
 
   /**
-   * Yjs keeps a record of each overwritten value and of each deleted key. Compaction pays when
+   * Yjs keeps a record of each overwritten value and of each withdrawn key. Compaction pays when
    * these records outnumber the live entries.
    */
   get needsCompaction(): boolean {
     return this.#writeCount > 2 * this.#liveCount + 64
   }
 
-  /**
-   * The stored JSON text. It is empty for a deleted key, and undefined for one that this segment
-   * does not have.
-   */
+  /** The empty segment into which the author compacts this one. */
+  next(): Segment {
+    return new Segment(this.length, new Withdrawals(this.#withdrawals))
+  }
+
+  /** The stored text of a key. Undefined for a key that this segment does not have. */
   textOf(channel: string, key: string): string | undefined {
     return this.#mapOf(channel).get(key)
   }
 
   *keys(): Generator<Key> {
     for (const channel of this.#document.share.keys()) {
-      for (const [key, text] of this.#mapOf(channel).entries())
-        if (text !== deleted) yield { channel, key }
+      for (const [key, text] of this.#mapOf(channel).entries()) {
+        if (text !== withdrawn) yield { channel, key }
+      }
     }
   }
 
-  /**
-   * Writes all changes in one Yjs transaction and returns its update. There must be at least one
-   * change.
-   */
+  /** Writes one or more changes in one Yjs transaction, and returns its update. */
   write(changes: Iterable<Change>): Uint8Array {
     // Only the author writes, so its document can always have the same short ID.
     this.#document.clientID = 1
-    let update = emptyHash
-    this.#document.once('update', (bytes: Uint8Array) => (update = bytes))
+
+    let update: Uint8Array = new Uint8Array()
+    this.#document.once('update', (bytes: Uint8Array) => {
+      update = bytes
+    })
     this.#document.transact(() => {
       for (const change of changes) this.#set(change)
     })
+
     this.#append(update)
     return update
   }
 
-  #set(change: Change): void {
-    const { key, text } = change
-    const map = this.#mapOf(change.channel)
-    const before = map.get(key)
-    this.#liveCount += Number(text !== deleted) - Number(Boolean(before))
-    this.#writeCount += 1
-    // Release 0.2 overlooks a change to the text that the key has in the segment before. Here no
-    // older value must be hidden, so the key can go.
-    if (text === deleted && Boolean(before) && this.earlierDeletions.has(idOf(change)))
-      return map.delete(key)
-    if (text === deleted) this.deletions.add(idOf(change))
-    else if (before === deleted) this.deletions.delete(idOf(change))
-    // Yjs reserves much memory for each array and object that it reads. A text takes little.
-    map.set(key, text)
-  }
-
-  /**
-   * Applies an update of the author. Returns the keys that it wrote and whether all are new in this
-   * segment, or undefined when it is malformed.
-   */
-  apply(
-    update: Uint8Array,
-  ): { readonly keys: readonly Key[]; readonly areNew: boolean } | undefined {
+  /** Applies an update of the author. Returns undefined when it is malformed. */
+  apply(update: Uint8Array): Applied | undefined {
     const keys: Key[] = []
     let areNew = true
     this.#document.once('afterTransaction', (transaction: Y.Transaction) => {
@@ -133,6 +126,7 @@ export class Segment {
         for (const key of names) if (key !== null) keys.push({ channel, key })
       }
     })
+
     try {
       Y.applyUpdate(this.#document, update)
     } catch {
@@ -144,12 +138,9 @@ export class Segment {
 
   /** The updates from the number `first` on, as of now. */
   *updates(first: number): Generator<Uint8Array> {
-    const blocks = [
-      ...this.#blocks,
-      { end: this.length, bytes: encoding.toUint8Array(this.#newest) },
-    ]
+    const newest = { end: this.length, bytes: encoding.toUint8Array(this.#newestUpdates) }
     let number = this.start
-    for (const { end, bytes } of blocks) {
+    for (const { end, bytes } of [...this.#blocks, newest]) {
       if (end > first) {
         const from = decoding.createDecoder(bytes)
         for (; number < end; number += 1) {
@@ -161,19 +152,44 @@ export class Segment {
     }
   }
 
+  #set(change: Change): void {
+    const { key, text } = change
+    const map = this.#mapOf(change.channel)
+    const before = map.get(key)
+    const wasLive = before !== undefined && before !== withdrawn
+    const isLive = text !== withdrawn
+
+    this.#writeCount += 1
+    if (isLive && !wasLive) this.#liveCount += 1
+    if (wasLive && !isLive) this.#liveCount -= 1
+
+    if (wasLive && !isLive && this.#withdrawals.wouldBeOverlooked(idOf(change))) {
+      map.delete(key)
+      return
+    }
+    if (!isLive) this.#withdrawals.add(idOf(change))
+    else if (before === withdrawn) this.#withdrawals.delete(idOf(change))
+
+    // Yjs reserves much memory for each array and object that it reads. A string takes little.
+    map.set(key, text)
+  }
+
   #mapOf(channel: string): Y.Map<string> {
-    return (
-      this.#maps.get(channel) ??
-      this.#maps.set(channel, this.#document.getMap<string>(channel)).get(channel)!
-    )
+    let map = this.#maps.get(channel)
+    if (map === undefined) {
+      map = this.#document.getMap<string>(channel)
+      this.#maps.set(channel, map)
+    }
+    return map
   }
 
   #append(update: Uint8Array): void {
-    encoding.writeVarUint8Array(this.#newest, update)
-    this.#count += 1
+    encoding.writeVarUint8Array(this.#newestUpdates, update)
+    this.#updateCount += 1
     this.hash = chain(this.hash, update)
-    if (encoding.length(this.#newest) < blockBytes) return
-    this.#blocks.push({ end: this.length, bytes: encoding.toUint8Array(this.#newest) })
-    this.#newest = encoding.createEncoder()
+    if (encoding.length(this.#newestUpdates) < blockBytes) return
+
+    this.#blocks.push({ end: this.length, bytes: encoding.toUint8Array(this.#newestUpdates) })
+    this.#newestUpdates = encoding.createEncoder()
   }
 }

@@ -1,54 +1,76 @@
 /**
- * The limit of entries. Each node keeps it by refusing new names of its own, so that no lamp is
+ * The limit of entries. Each node keeps it by refusing new keys of its own, so that no lamp is
  * lost. Others ignore a node only if that fails, because it has a higher limit or is of release
  * 0.2.
  */
+import { LampfieldError } from '../../model/error.ts'
+import { hasEnded } from '../membership/liveness/health.ts'
 import type { Member } from '../membership/member.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
 
-/** From this part of the limit on, a server that has its share cannot add names. */
+/** From this part of the limit on, a server that has its share cannot add keys. */
 export const fullPart = 0.9
+
 /**
  * Servers below their share still add keys then, and so do both sides of a partition. Either stays
  * below this multiple of the limit.
  */
 const overdraft = 2
 
+export class EntryLimit {
+  readonly entriesMax: number
+  readonly #memberlist: Memberlist
+  #firstRefusedKey: string | undefined
+
+  constructor(memberlist: Memberlist, entriesMax: number) {
+    this.#memberlist = memberlist
+    this.entriesMax = entriesMax
+  }
+
+  get firstRefusedKey(): string | undefined {
+    return this.#firstRefusedKey
+  }
+
+  /** Whether all can add keys, even if dead members return. It is quicker than `fullMembers`. */
+  get isFarFromFull(): boolean {
+    return totalOf(this.#memberlist.all()) < fullPart * this.entriesMax
+  }
+
+  /** The live members that cannot add keys. */
+  fullMembers(): Member[] {
+    const stored = this.#memberlist.live().filter(({ feed }) => !feed.isIgnored)
+    const room = fullPart * this.entriesMax
+    if (totalOf(stored) < room) return []
+
+    return stored.filter(({ feed }) => feed.entryCount >= room / stored.length)
+  }
+
+  /** Whether a member has too many entries to be stored beside the others. The largest give way. */
+  isTooLarge(member: Member): boolean {
+    const { entryCount } = member.feed
+    if (entryCount > this.entriesMax) return true
+
+    const isStored = (other: Member): boolean => !other.feed.isIgnored && !hasEnded(other)
+    const preferred = this.#memberlist
+      .others()
+      .filter((other) => other !== member && isStored(other) && other.feed.entryCount <= entryCount)
+    return entryCount + totalOf(preferred) > overdraft * this.entriesMax
+  }
+
+  /**
+   * Throws `limit-reached` unless this node can add an entry. A lasting key that another node has
+   * set is not new to the cluster.
+   */
+  demandRoom(key: string, { isNewToCluster }: { readonly isNewToCluster: boolean }): void {
+    const { self } = this.#memberlist
+    if (!this.fullMembers().includes(self)) return
+    if (!isNewToCluster && self.feed.entryCount < this.entriesMax) return
+
+    this.#firstRefusedKey ??= key
+    const sentence = `this server cannot add ${key}: the cluster has too many entries (entries_max)`
+    throw new LampfieldError('limit-reached', sentence)
+  }
+}
+
 const totalOf = (members: readonly Member[]): number =>
-  members.reduce((sum, { entries }) => sum + entries, 0)
-
-/** Whether all can add names, even if the entries of all these members count. */
-export const isFarFromFull = (members: readonly Member[], entriesMax: number): boolean =>
-  totalOf(members) < fullPart * entriesMax
-
-/** Those of the live members that cannot add names. */
-export function fullMembers(live: readonly Member[], entriesMax: number): Member[] {
-  const stored = live.filter(({ isIgnored }) => !isIgnored)
-  const room = fullPart * entriesMax
-  return totalOf(stored) < room
-    ? []
-    : stored.filter(({ entries }) => entries >= room / stored.length)
-}
-
-/**
- * Whether a member has too many entries to be stored beside those of the others. The largest ones
- * give way.
- */
-export function isTooLarge(member: Member, others: readonly Member[], entriesMax: number): boolean {
-  const preferred = others.filter(
-    ({ isIgnored, status, entries }) =>
-      !isIgnored && status !== 'dead' && status !== 'left' && entries <= member.entries,
-  )
-  return member.entries > entriesMax || member.entries + totalOf(preferred) > overdraft * entriesMax
-}
-
-/**
- * Whether this node can set a key that it has no entry of. A lasting key that another node has set
- * is no new name.
- */
-export const hasRoom = (
-  self: Member,
-  live: readonly Member[],
-  entriesMax: number,
-  isKnownName: boolean,
-): boolean =>
-  !fullMembers(live, entriesMax).includes(self) || (isKnownName && self.entries < entriesMax)
+  members.reduce((sum, { feed }) => sum + feed.entryCount, 0)

@@ -2,7 +2,8 @@
  * The messages of other nodes that wait to be applied. Those of one member are applied in their
  * order, and do not hold up those of another.
  */
-import { runInSteps, type Clock, type Work } from '../environment.ts'
+import type { Work } from '../environment.ts'
+import type { EventSink } from '../event-queue.ts'
 import type { Member } from '../membership/member.ts'
 
 /**
@@ -11,48 +12,56 @@ import type { Member } from '../membership/member.ts'
  */
 const waitingMax = 64
 
-export class Inbox {
-  /** For each member with work under way: the work that follows, and what waits for its end. */
-  readonly #waiting = new Map<Member, { readonly works: Work[]; readonly onDone: (() => void)[] }>()
+interface Queue {
+  /** The work that follows the one under way. */
+  readonly works: Work[]
+  /** Called when all work is done. */
+  readonly waiters: (() => void)[]
+}
 
-  constructor(readonly clock: Clock) {}
+export class Inbox {
+  readonly #runner: Pick<EventSink<never>, 'run'>
+  /** Of the members with work under way. */
+  readonly #queues = new Map<Member, Queue>()
+
+  constructor(runner: Pick<EventSink<never>, 'run'>) {
+    this.#runner = runner
+  }
 
   /** Whether more messages of the member follow the one that is being applied. */
   hasMore(member: Member): boolean {
-    return (this.#waiting.get(member)?.works.length ?? 0) > 0
+    return (this.#queues.get(member)?.works.length ?? 0) > 0
   }
 
-  /**
-   * Takes the work on a message. It is done when the call returns, if it is short and none waits.
-   */
   add(member: Member, work: Work): void {
-    const waiting = this.#waiting.get(member)?.works
-    if (waiting === undefined) runInSteps(this.clock, this.#workOff(member, [work]))
-    else if (waiting.length < waitingMax) waiting.push(work)
+    const busy = this.#queues.get(member)
+    if (busy !== undefined) {
+      if (busy.works.length < waitingMax) busy.works.push(work)
+      return
+    }
+
+    const queue: Queue = { works: [], waiters: [] }
+    this.#queues.set(member, queue)
+    this.#runner.run(this.#workOff(member, work, queue))
   }
 
   /** Resolves when no member that has work now has any left. */
   done(): Promise<unknown> {
-    return Promise.all(
-      [...this.#waiting.values()].map(
-        ({ onDone }) => new Promise<void>((resolve) => onDone.push(resolve)),
-      ),
-    )
+    const queues = [...this.#queues.values()]
+    return Promise.all(queues.map(({ waiters }) => new Promise<void>((done) => waiters.push(done))))
   }
 
   /** Drops what has not begun. */
   clear(): void {
-    for (const { works } of this.#waiting.values()) works.length = 0
+    for (const { works } of this.#queues.values()) works.length = 0
   }
 
-  *#workOff(member: Member, works: Work[]): Work {
-    const onDone: (() => void)[] = []
-    this.#waiting.set(member, { works, onDone })
+  *#workOff(member: Member, first: Work, { works, waiters }: Queue): Work {
     try {
-      while (works.length > 0) yield* works.shift()!
+      for (let work: Work | undefined = first; work !== undefined; work = works.shift()) yield* work
     } finally {
-      this.#waiting.delete(member)
-      for (const resolve of onDone) resolve()
+      this.#queues.delete(member)
+      for (const done of waiters) done()
     }
   }
 }

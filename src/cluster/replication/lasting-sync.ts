@@ -36,6 +36,12 @@ export interface Parts extends Iterable<Uint8Array> {
   readonly count: number
 }
 
+export interface LastingAnswer {
+  readonly differs: boolean
+  readonly groups: SyncResponse['groups']
+  readonly parts: Parts
+}
+
 /** With the largest values a part has 1.2 MB. */
 const valuesPerPart = 100
 

@@ -3,17 +3,17 @@
  * and withdraws them when they end.
  */
 import { hash } from 'node:crypto'
-import { isLasting, type AnyChannel } from '../model/channel.ts'
-import { isHeld } from '../model/cluster-state.ts'
-import { digitsOf, stampOf, versionOf, type End, type Stamp } from '../model/registers.ts'
-import type { Clock, Work } from './environment.ts'
+import { isLasting, type AnyChannel } from '../../model/channel.ts'
+import { isHeld } from '../../model/cluster-state.ts'
+import { digitsOf, stampOf, versionOf, type End, type Stamp } from '../../model/registers.ts'
+import type { Clock, Work } from '../environment.ts'
 import { Expiries, remainingMs, type Lifetime } from './expiry.ts'
-import { idOf, type Key, type Stored } from './feed/segment.ts'
-import type { Settings } from './options.ts'
-import type { Lasting } from './replication/lasting.ts'
-import type { Replica } from './replication/replica.ts'
-import type { Replicator } from './replication/replicator.ts'
-import type { Expiry, KeptEntry, NodeStore } from './storage/node-store.ts'
+import { idOf, type Key, type Stored } from '../feed/segment.ts'
+import type { OwnFeed } from '../feed/own-feed.ts'
+import type { Lasting } from './lasting.ts'
+import type { Replica } from './replica.ts'
+import type { Gossip } from './gossip.ts'
+import type { Expiry, KeptEntry, NodeStore } from '../storage/node-store.ts'
 
 export interface WriteOptions extends Lifetime {
   readonly kept?: boolean | undefined
@@ -40,13 +40,22 @@ export class Author {
   #isStopped = false
 
   constructor(
-    readonly settings: Pick<Settings, 'name' | 'clock' | 'channels'>,
+    readonly settings: {
+      readonly name: string
+      readonly clock: Clock
+      readonly channels: ReadonlyMap<
+        string,
+        { readonly channel: AnyChannel; readonly publish: boolean }
+      >
+    },
+    readonly own: OwnFeed,
     readonly replica: Replica,
-    readonly replicator: Pick<Replicator, 'set'>,
+    lasting: Lasting,
+    readonly gossip: Gossip,
     readonly store: NodeStore,
   ) {
     ;[this.#lasting, this.#clock, this.#expiries] = [
-      replica.lasting,
+      lasting,
       settings.clock,
       new Expiries(settings.clock),
     ]
@@ -111,7 +120,7 @@ export class Author {
 
   /** The value of the own entry, unless it is a deletion or has expired. */
   get(channel: AnyChannel, key: string): unknown {
-    const [value, , , , ttlMs = 0] = this.replica.own.get(channel.name, key) ?? []
+    const [value, , , , ttlMs = 0] = this.own.get(channel.name, key) ?? []
     if (!isLasting(channel, key)) return value
     return ttlMs > 0 && this.replica.states.get(channel.name)!.get(key) === undefined
       ? undefined
@@ -127,7 +136,7 @@ export class Author {
     if (
       (isLastingKey
         ? this.replica.states.get(channel.name)!.get(key)
-        : this.replica.own.get(channel.name, key)) === undefined
+        : this.own.get(channel.name, key)) === undefined
     )
       return false
     const entry: Stored | undefined = isLastingKey
@@ -165,7 +174,7 @@ export class Author {
         ![...this.#writers.values()].includes(writer)
       if (isOrphan && this.settings.channels.get(name)!.publish) this.#end(channel, key)
       if (state.get(key) !== undefined || !isLasting(channel, key)) continue
-      const [value] = this.replica.own.get(name, key) ?? []
+      const [value] = this.own.get(name, key) ?? []
       if (value === null && index < keys.length && this.#isNewest(channel, key))
         deleted.push({ channel: name, key })
       else if (value !== undefined) this.#remove(channel, key)
@@ -186,9 +195,7 @@ export class Author {
 
   /** The same in each run of this server, and another one on the other server of a pair. */
   get #serverId(): string {
-    return (
-      digitsOf(this.replica.own.entity) + hash('sha1', this.settings.name, 'base64url').slice(0, 3)
-    )
+    return digitsOf(this.own.entity) + hash('sha1', this.settings.name, 'base64url').slice(0, 3)
   }
 
   /**
@@ -196,7 +203,7 @@ export class Author {
    * to a snapshot.
    */
   get #writerId(): string {
-    const { peer, entity, continuedAfter } = this.replica.own
+    const { peer, entity, continuedAfter } = this.own
     const of = `${peer} ${entity} ${this.#incarnation} ${continuedAfter}`
     if (!this.#writers.has(of))
       this.#writers.set(of, this.#serverId + hash('sha1', of, 'base64url').slice(0, 8))
@@ -205,7 +212,7 @@ export class Author {
 
   #isNewest({ name }: AnyChannel, key: string): boolean {
     const { registers } = this.replica.states.get(name)!
-    return registers.get(key).some((version) => isHeld(this.replica.own, name, key, version))
+    return registers.get(key).some((version) => isHeld(this.own, name, key, version))
   }
 
   /** Publishes an entry, or withdraws it with undefined. */
@@ -223,11 +230,11 @@ export class Author {
       lifetime,
       () => (!isLasting(channel, key) || this.#isNewest(channel, key)) && this.#end(channel, key),
     )
-    if (!isLasting(channel, key)) return this.replicator.set(name, key, entry)
+    if (!isLasting(channel, key)) return this.#publish(name, key, entry)
     if (entry !== undefined) {
       const version = versionOf(
         key,
-        this.replica.own.entity,
+        this.own.entity,
         entry,
         endOf ?? ((ttlMs) => lasting.endIn(ttlMs, ttlMs, false)),
       )
@@ -235,7 +242,7 @@ export class Author {
       if (!lasting.add(name, key, version))
         lasting.touched.set(idOf({ channel: name, key }), { channel: name, key })
     }
-    this.replicator.set(name, key, entry)
+    this.#publish(name, key, entry)
     lasting.keep(name, key)
   }
 
@@ -251,7 +258,12 @@ export class Author {
   /** Takes an entry out of the own feed and off the disk. A lasting key keeps its state. */
   #remove(channel: AnyChannel, key: string): void {
     this.store.keepEntry(channel, key, undefined).catch(ignore)
-    if (this.replica.own.get(channel.name, key) !== undefined) this.#write(channel, key, undefined)
+    if (this.own.get(channel.name, key) !== undefined) this.#write(channel, key, undefined)
+  }
+
+  #publish(channel: string, key: string, entry: Stored | undefined): void {
+    this.replica.setOwn(channel, key, entry)
+    this.gossip.commitSoon()
   }
 }
 

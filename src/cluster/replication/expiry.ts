@@ -1,8 +1,8 @@
 /** Own entries that end by themselves: after a time, or with a signal. */
-import { invalid } from '../model/error.ts'
-import { ttlMaxMs } from '../model/registers.ts'
-import type { Clock } from './environment.ts'
-import type { Expiry } from './storage/node-store.ts'
+import { invalid } from '../../model/error.ts'
+import { ttlMaxMs } from '../../model/registers.ts'
+import type { Clock } from '../environment.ts'
+import type { Expiry } from '../storage/node-store.ts'
 
 export interface Lifetime {
   readonly ttlMs?: number | undefined

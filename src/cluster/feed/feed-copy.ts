@@ -1,0 +1,218 @@
+/** This node's copy of the feed of another node. */
+import { Feed } from './feed.ts'
+import type { Head, Message, SignedHead } from './messages.ts'
+import { backlogMax } from './outbox.ts'
+import { chain, emptyHash, idOf, Segment, type Key } from './segment.ts'
+
+/** How a message arrived. */
+export type Via = 'gossip' | 'sync'
+
+/** Work in steps. A step can have changed the entries of some keys. */
+type Steps<Result> = Generator<readonly Key[] | void, Result>
+
+/** How far the author says that its feed has grown. */
+type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash'>
+
+type State =
+  | { readonly kind: 'sound' }
+  /** It is being extended to this length, and takes no other message meanwhile. */
+  | { readonly kind: 'receiving'; readonly length: number }
+  /** It differs from the author's feed, and must be fetched again. */
+  | { readonly kind: 'corrupt' }
+
+const sound: State = { kind: 'sound' }
+const corrupt: State = { kind: 'corrupt' }
+
+/** The segments of a feed while updates are added to them. */
+interface Segments {
+  readonly old: Segment | undefined
+  readonly current: Segment
+}
+
+export class FeedCopy extends Feed {
+  entryCount = 0
+  isIgnored = false
+  /** From the newest head that was evidence of its author's life. */
+  announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash }
+  /**
+   * The newest heartbeat in the copies that others passed on. A machine that was restored from a
+   * snapshot must continue after it.
+   */
+  passedOnHeartbeat = 0
+  #state: State = sound
+
+  override get length(): number {
+    if (this.#state.kind === 'receiving') return this.#state.length
+    return this.#state.kind === 'corrupt' ? 0 : super.length
+  }
+
+  get isReceiving(): boolean {
+    return this.#state.kind === 'receiving'
+  }
+
+  get isComplete(): boolean {
+    const { head, announced, length } = this
+    if (this.isReceiving || length < announced.length) return false
+    if (head === undefined || head.heartbeat >= announced.heartbeat) return true
+
+    // A machine that was restored from a snapshot publishes other updates under the same numbers.
+    return length === announced.length && Buffer.compare(head.hash, announced.hash) === 0
+  }
+
+  announce({ heartbeat, length, hash, entries }: Head): void {
+    this.announced = { heartbeat, length, hash }
+    this.entryCount = entries
+  }
+
+  /** An empty copy that takes its place while its author has too many entries. */
+  toIgnored(): FeedCopy {
+    const empty = new FeedCopy(this.peer)
+    empty.isIgnored = true
+    empty.entryCount = this.entryCount
+    empty.announced = this.announced
+    empty.passedOnHeartbeat = this.passedOnHeartbeat
+    return empty
+  }
+
+  /**
+   * Extends the copy if the updates follow on from it and have the hash in the head: all of them or
+   * none. It pauses between short steps, because a message can contain a whole feed. It yields each
+   * key when it has a new value, in order.
+   */
+  *receive({ first, updates, ...head }: Message, via: Via): Steps<void> {
+    if (head.heartbeat <= (this.head?.heartbeat ?? 0)) return
+
+    const isWholeFeed = first === head.oldStart
+    const isReplaced = isWholeFeed && (this.#state === corrupt || this.current.length < first)
+    const base: Segments = isReplaced
+      ? { old: undefined, current: new Segment(first) }
+      : { old: this.old, current: this.current }
+    if (base.current.length < first) return
+
+    const added = updates.slice(base.current.length - first)
+    const isBacklog = via === 'sync' && added.length > backlogMax
+    let isApplied = false
+    this.#state = { kind: 'receiving', length: head.length }
+    try {
+      if (!(yield* matchesHash(head, base, added))) return
+      if (isReplaced) isApplied = yield* this.#replace(head, base.current, added)
+      else isApplied = yield* this.#extend(head, added, { isBacklog })
+    } finally {
+      this.#state = isApplied ? sound : corrupt
+    }
+  }
+
+  /**
+   * Of a backlog, only the last value of each key is yielded. Returns false when an update is
+   * malformed. Only a faulty node signs such a one.
+   */
+  *#extend(
+    head: SignedHead,
+    added: readonly Uint8Array[],
+    { isBacklog }: { readonly isBacklog: boolean },
+  ): Steps<boolean> {
+    // The hash can cover nothing of this copy. If the author's machine was restored from a
+    // snapshot, it then neither copies nor withdraws these keys.
+    const unproven = head.oldStart >= this.current.length ? [...this.keys()] : []
+
+    const backlog = new Map<string, Key>()
+    for (const update of added) {
+      const changed = this.#apply(head, update)
+      if (changed === undefined) return false
+
+      if (isBacklog) for (const key of changed) backlog.set(idOf(key), key)
+      yield isBacklog ? [] : changed
+    }
+    if (!isCompacting(head)) this.old = undefined
+    this.head = head
+
+    for (const key of backlog.values()) yield [key]
+    for (const key of unproven) {
+      if (key !== undefined && this.textOf(key.channel, key.key) === undefined) yield [key]
+    }
+    return true
+  }
+
+  /** Returns the keys that an update has changed, or undefined if it is malformed. */
+  #apply(head: Head, update: Uint8Array): readonly Key[] | undefined {
+    if (isBoundary(head, this.current)) {
+      this.old = this.current
+      this.current = new Segment(this.old.length)
+    }
+
+    const { old, current } = this
+    const applied = current.apply(update)
+    if (applied === undefined || old === undefined || !applied.areNew) return applied?.keys
+
+    // The author copies entries during a compaction, which changes nothing. A key that returns to
+    // its old text does, and is not new in the segment then.
+    return applied.keys.filter(
+      ({ channel, key }) => old.textOf(channel, key) !== current.textOf(channel, key),
+    )
+  }
+
+  /** Builds a new copy, and shows it when it is complete. Otherwise its keys would flicker. */
+  *#replace(head: SignedHead, empty: Segment, added: readonly Uint8Array[]): Steps<boolean> {
+    const before = new Map<string, { readonly key: Key; readonly text: string | undefined }>()
+    for (const key of this.keys()) {
+      if (key !== undefined) before.set(idOf(key), { key, text: this.textOf(key.channel, key.key) })
+      yield
+    }
+
+    let old: Segment | undefined
+    let current = empty
+    for (const update of added) {
+      if (isBoundary(head, current)) {
+        old = current
+        current = new Segment(old.length)
+      }
+      if (current.apply(update) === undefined) return false
+      yield
+    }
+
+    this.head = head
+    this.old = isCompacting(head) ? old : undefined
+    this.current = current
+
+    for (const key of this.keys()) {
+      if (key === undefined) {
+        yield
+        continue
+      }
+      const isSame = before.get(idOf(key))?.text === this.textOf(key.channel, key.key)
+      before.delete(idOf(key))
+      yield isSame ? [] : [key]
+    }
+    for (const { key } of before.values()) yield [key]
+    return true
+  }
+}
+
+const isCompacting = (head: Head): boolean => head.start !== head.oldStart
+
+/** Whether the author began a new segment after this one. */
+const isBoundary = (head: Head, { start, length }: { start: number; length: number }): boolean =>
+  start < length && (length === head.start || length === head.oldStart)
+
+/** Checks all updates before the first one is applied, so that a forged update is never applied. */
+function* matchesHash(
+  head: Head,
+  { old, current }: Segments,
+  added: readonly Uint8Array[],
+): Generator<void, boolean> {
+  let oldHash = old?.hash ?? emptyHash
+  let { hash, start, length } = current
+  for (const update of added) {
+    if (isBoundary(head, { start, length })) {
+      oldHash = hash
+      hash = emptyHash
+      start = length
+    }
+    hash = chain(hash, update)
+    length += 1
+    yield
+  }
+
+  const whole = chain(isCompacting(head) ? oldHash : emptyHash, hash)
+  return length === head.length && Buffer.compare(whole, head.hash) === 0
+}

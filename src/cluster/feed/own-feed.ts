@@ -1,0 +1,176 @@
+/** The feed of this node: it commits changes, compacts itself, and signs its heads. */
+import type { Identity } from '../network/identity.ts'
+import { descriptionKey, Feed, readEntry } from './feed.ts'
+import { Head, type Message } from './messages.ts'
+import { Budget, Outbox } from './outbox.ts'
+import {
+  chain,
+  emptyHash,
+  Segment,
+  withdrawn,
+  type Change,
+  type Key,
+  type Stored,
+} from './segment.ts'
+
+/** What a head tells beside the state of the feed. */
+export type Presence = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
+
+/**
+ * A commit writes so many changes at most, and stops after so many characters. The next commit
+ * writes the others, so that no step takes long and no update is large. A value has up to 4096
+ * characters, which take up to 12 kB.
+ */
+export const commitMax = { changes: 2000, characters: 64 * 1024 }
+
+/** How many entries a commit copies at least during a compaction, with and without changes. */
+const copiesPerCommit = { busy: 32, idle: 1000 }
+
+/** The head of a node that has not joined yet. */
+const absent: Presence = { nextMs: 0, connections: 0, suspects: [], goodbye: undefined }
+
+export class OwnFeed extends Feed {
+  readonly isComplete = true
+  readonly isIgnored = false
+  entryCount = 0
+  /** The heartbeat after which it continued when its machine was restored from a snapshot. */
+  continuedAfter = 0
+  readonly #entryCounts = new Map<string, number>()
+  readonly #outbox = new Outbox()
+  /** The keys that still have to be copied from the old segment. */
+  #uncopied: Iterator<Key> = [].values()
+
+  constructor(readonly identity: Identity) {
+    super(identity.peerId)
+  }
+
+  /** How many changes wait for a commit. */
+  get waitingCount(): number {
+    return this.#outbox.size
+  }
+
+  get hasChanges(): boolean {
+    return this.#outbox.size > 0
+  }
+
+  entryCountOf(channel: string): number {
+    return this.#entryCounts.get(channel) ?? 0
+  }
+
+  override get(channel: string, key: string): Stored | undefined {
+    return readEntry(this.#newestText(channel, key))
+  }
+
+  override *keys(): Generator<Key | undefined> {
+    yield* this.#outbox.keys()
+    for (const key of super.keys()) {
+      const isWaiting = key !== undefined && this.#outbox.textOf(key.channel, key.key) !== undefined
+      yield isWaiting ? undefined : key
+    }
+  }
+
+  /** Sets an entry, or withdraws it. Other nodes see that after the next commit. */
+  set(channel: string, key: string, entry: Stored | undefined): void {
+    const hadEntry = Boolean(this.#newestText(channel, key))
+    const hasEntry = entry !== undefined
+    if (hasEntry !== hadEntry && channel !== descriptionKey.channel) {
+      const added = hasEntry ? 1 : -1
+      this.#entryCounts.set(channel, this.entryCountOf(channel) + added)
+      this.entryCount += added
+    }
+
+    this.#outbox.add(channel, key, hasEntry ? JSON.stringify(entry) : withdrawn)
+  }
+
+  /** Writes waiting changes, and returns the message that publishes them. */
+  commit(presence: Presence = absent): Message {
+    const first = this.length
+    const transactions = this.#outbox.take(new Budget(commitMax))
+    const isCompactionDue = this.old === undefined && this.current.needsCompaction
+    if (transactions.length > 0 && isCompactionDue) this.#beginCompaction()
+
+    const updates = transactions.map((changes) => this.current.write(changes))
+
+    const written = transactions.reduce((count, changes) => count + changes.length, 0)
+    const copyCount = written === 0 ? copiesPerCommit.idle : copiesPerCommit.busy + written
+    const copies = this.#takeCopies(copyCount)
+    if (copies.length > 0) updates.push(this.current.write(copies))
+
+    return { ...this.signHead(presence), first, updates }
+  }
+
+  /** Returns a heartbeat. Each head is signed, so that any copy can be passed on at any time. */
+  signHead({ nextMs, connections, suspects, goodbye }: Presence): Message {
+    const { start, length } = this.current
+    const head: Head = {
+      peer: this.peer,
+      heartbeat: (this.head?.heartbeat ?? 0) + 1,
+      nextMs,
+      entries: this.entryCount,
+      length,
+      start,
+      oldStart: this.old?.start ?? start,
+      hash: chain(this.old?.hash ?? emptyHash, this.current.hash),
+      connections,
+      suspects,
+      goodbye,
+    }
+    this.head = { ...head, signature: this.identity.sign(Head.encode(head)) }
+    return { ...this.head, first: length, updates: [] }
+  }
+
+  /**
+   * Other nodes have a newer state of this feed: the machine was restored from a snapshot. The feed
+   * continues after theirs, with all entries in a new segment, which replaces what they have.
+   */
+  continueAfter(heartbeat: number, length: number): void {
+    this.continuedAfter = heartbeat
+    if (this.head !== undefined) {
+      this.head = { ...this.head, heartbeat: Math.max(this.head.heartbeat, heartbeat) }
+    }
+    if (length <= this.length) return
+
+    const keys = [...super.keys()].filter((key) => key !== undefined)
+    const entries = keys.map((key) => ({
+      ...key,
+      text: this.textOf(key.channel, key.key) ?? withdrawn,
+    }))
+    this.old = undefined
+    this.current = new Segment(length + 1)
+    for (let first = 0; first < entries.length; first += copiesPerCommit.busy) {
+      this.current.write(entries.slice(first, first + copiesPerCommit.busy))
+    }
+  }
+
+  #newestText(channel: string, key: string): string | undefined {
+    return this.#outbox.textOf(channel, key) ?? this.textOf(channel, key)
+  }
+
+  #beginCompaction(): void {
+    this.old = this.current
+    this.current = this.old.next()
+    this.#uncopied = this.old.keys()
+  }
+
+  /** Takes up to `count` entries out of the old segment, and drops it after the last one. */
+  #takeCopies(count: number): Change[] {
+    const { old } = this
+    if (old === undefined) return []
+
+    const copies: Change[] = []
+    const budget = new Budget({ ...commitMax, changes: count })
+    while (budget.isLeft) {
+      const next = this.#uncopied.next()
+      if (next.done === true) {
+        this.old = undefined
+        break
+      }
+
+      const { channel, key } = next.value
+      const copy = { channel, key, text: old.textOf(channel, key) ?? withdrawn }
+      budget.spend(copy)
+      if (this.current.textOf(channel, key) === undefined) copies.push(copy)
+    }
+    return copies
+  }
+}

@@ -1,0 +1,41 @@
+/** What a check can find out about another server, and its sentence. */
+
+export type Finding =
+  /** The server is dead, or missing since this node's start. */
+  | { readonly kind: 'gone' }
+  /** This is no fault: a site may reach only its head office. */
+  | { readonly kind: 'relayed' }
+  | { readonly kind: 'only-found' }
+  | { readonly kind: 'no-answer'; readonly error: string }
+  | { readonly kind: 'inactive-there'; readonly server: string }
+  | { readonly kind: 'inactive-here'; readonly server: string }
+  | { readonly kind: 'behind-there'; readonly server: string; readonly updates: number }
+  | { readonly kind: 'behind-here'; readonly server: string; readonly updates: number }
+  | { readonly kind: 'unknown-servers'; readonly count: number }
+  | { readonly kind: 'lasting-values'; readonly channel: string }
+
+/** "It" is the other server. */
+export function sentenceOf(finding: Finding): string {
+  switch (finding.kind) {
+    case 'gone':
+      return 'it has ended or is cut off: start it, mend the network, or forget it if it was taken away'
+    case 'relayed':
+      return 'it is alive, and its states arrive through other servers: run the check there to compare it'
+    case 'only-found':
+      return 'it was found, and its states have not arrived yet'
+    case 'no-answer':
+      return `it does not answer this node: ${finding.error}`
+    case 'inactive-there':
+      return `it does not count the states of ${finding.server}`
+    case 'inactive-here':
+      return `it counts the states of ${finding.server}, and this node does not`
+    case 'behind-there':
+      return `it lacks ${finding.updates} updates of ${finding.server}`
+    case 'behind-here':
+      return `this node lacks ${finding.updates} updates of ${finding.server}`
+    case 'unknown-servers':
+      return `it counts the states of servers that this node does not hear (${finding.count})`
+    case 'lasting-values':
+      return `it has other lasting values in ${finding.channel} than this node`
+  }
+}

@@ -1,0 +1,26 @@
+/** The parts of a running node that this folder reads. It changes none of them. */
+import type { Diagnosis } from '../membership/connectivity/diagnosis.ts'
+import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
+import type { Roster } from '../membership/roster.ts'
+import type { Settings } from '../options.ts'
+import type { EntryLimit } from '../replication/entry-limit.ts'
+import type { Lasting } from '../replication/lasting.ts'
+import type { Replica } from '../replication/replica.ts'
+import type { SyncClient } from '../replication/sync/client.ts'
+import type { NodeStore } from '../storage/node-store.ts'
+
+export interface Inspected {
+  readonly settings: Settings
+  readonly memberlist: Memberlist
+  readonly detector: Pick<FailureDetector, 'distanceOf' | 'timeoutsOf'>
+  readonly diagnosis: Pick<Diagnosis, 'stalled' | 'isolation'>
+  readonly roster: Pick<Roster, 'missing'>
+  readonly replica: Pick<Replica, 'states'>
+  readonly lasting: Lasting
+  readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'firstRefusedKey'>
+  readonly readiness: { readonly hasJoined: boolean }
+  readonly store: Pick<NodeStore, 'fault'>
+  /** A check and a measurement ask the neighbours with ordinary syncs. */
+  readonly client: Pick<SyncClient, 'sync'>
+}

@@ -1,0 +1,117 @@
+/** Members and channels, as listings show them. */
+import type { EntityId } from '../../model/entity-id.ts'
+import { leaderOf } from '../membership/election/leader.ts'
+import type { Standing } from '../membership/liveness/health.ts'
+import { isStandby, type DescribedMember, type Member } from '../membership/member.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
+import type { Alarm, ChannelView, MemberStatus, MemberView } from '../views.ts'
+import { alarmsOf } from './alarms.ts'
+import type { Inspected } from './inspected.ts'
+
+/** Each phrase continues "pbx2 is suspect:" or "pbx2 is dead:". */
+const reasons: Readonly<Record<Standing['reason'], string | undefined>> = {
+  unheard: undefined,
+  heard: undefined,
+  restarts: 'it restarts as planned',
+  'may-refute': 'it has missed an answer',
+  'relay-restarts': 'the server that relays it restarts',
+  'relay-has-not-answered': 'the server that relays it has not answered',
+  'outage-beyond-relay': 'a WAN link on the way to it is down',
+  'did-not-return': 'it has not returned from its restart',
+  crashed: 'its port is closed',
+  silent: 'it has been silent for too long',
+  'said-goodbye': undefined,
+  forgotten: undefined,
+}
+
+/** This node comes first, and then the others by name. */
+export function membersOf(node: Inspected): MemberView[] {
+  const alarms = alarmsOf(node)
+  const views = node.memberlist.servers().map((member) => viewOf(node, member, alarms))
+
+  const self = views.filter(({ status }) => status === 'self')
+  const others = views.filter(({ status }) => status !== 'self')
+  return [...self, ...others.sort((a, b) => (a.name + a.entity < b.name + b.entity ? -1 : 1))]
+}
+
+export function leaderViewOf(
+  node: Inspected,
+  channel: string,
+  serverCount: number,
+): MemberView | undefined {
+  if (!node.readiness.hasJoined) return undefined
+
+  const leader = leaderOf(node.memberlist.servers(), channel, serverCount)
+  return leader === undefined ? undefined : viewOf(node, leader, alarmsOf(node))
+}
+
+export function channelsOf({ settings, memberlist, replica }: Inspected): ChannelView[] {
+  const roles = memberlist.live().flatMap(({ description }) => description?.channels ?? [])
+
+  return [...settings.channels].map(([channel, { publish, subscribe }]) => ({
+    channel,
+    publish,
+    subscribe,
+    keys: subscribe ? (replica.states.get(channel)?.size ?? 0) : 0,
+    ownEntries: memberlist.self.feed.entryCountOf(channel),
+    publishers: roles.filter((role) => role.channel === channel && role.publish).length,
+    subscribers: roles.filter((role) => role.channel === channel && role.subscribe).length,
+  }))
+}
+
+/** The run whose status is that of an entity, or of one server of a pair. */
+export function speakerOf(
+  memberlist: Memberlist,
+  entity: EntityId,
+  name?: string,
+): DescribedMember | undefined {
+  const runs = memberlist
+    .serversOf(entity)
+    .filter(({ description }) => name === undefined || description.name === name)
+  return (
+    runs.find(({ feed }) => feed.isActive) ??
+    runs.find(({ status }) => status === 'alive') ??
+    runs[0]
+  )
+}
+
+export function statusOf(member: Member, { self }: Memberlist): MemberStatus {
+  if (member === self) return 'self'
+  return member.status === 'unheard' ? 'dead' : member.status
+}
+
+/** Why a member is suspect or dead. */
+export const reasonOf = ({ health }: Member): string | undefined => reasons[health.verdict.reason]
+
+function viewOf(node: Inspected, member: DescribedMember, alarms: readonly Alarm[]): MemberView {
+  const { memberlist, detector, settings } = node
+  const { description, health, feed } = member
+  const { entity, name, incarnation, addresses, channels, facts = {} } = description
+  const now = settings.clock.now()
+  const isSelf = member === memberlist.self
+  const reason = reasonOf(member)
+  const own = alarms.filter((alarm) => alarm.entity === entity)
+
+  return {
+    entity,
+    name,
+    peer: member.peer,
+    status: statusOf(member, memberlist),
+    ...(reason !== undefined && { reason }),
+    standby: isStandby(member),
+    connected: isSelf || member.isConnected,
+    addresses,
+    channels: channels.map(({ channel, publish, subscribe }) => ({ channel, publish, subscribe })),
+    incarnation,
+    statusForMs: Math.round(now - health.statusAt),
+    heardAgoMs: isSelf ? 0 : Math.round(now - health.heardAt),
+    roundTripMs: member.sync.roundTripMs,
+    distance: detector.distanceOf(health).kind,
+    silenceMaxMs: Math.round(detector.timeoutsOf(health).silenceMs),
+    complete: feed.isComplete,
+    entries: feed.entryCount,
+    alarms: own.map(({ sentence }) => sentence),
+    alarmDetails: own,
+    facts,
+  }
+}

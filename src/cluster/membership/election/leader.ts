@@ -1,0 +1,45 @@
+/** The leader of a channel: of all servers that publish it, the one that started first. */
+import type { EntityId } from '../../../model/entity-id.ts'
+import type { DescribedMember } from '../member.ts'
+
+/**
+ * One node of a pair has so much more than half a vote, so that a partition cannot end in a tie.
+ */
+const tieBreak = 1 / 1024
+
+/** Undefined unless the live publishers are a majority of `serverCount`. */
+export function leaderOf(
+  servers: readonly DescribedMember[],
+  channel: string,
+  serverCount: number,
+): DescribedMember | undefined {
+  const publishers = servers.filter(({ description }) =>
+    description.channels.some((role) => role.channel === channel && role.publish),
+  )
+
+  const votes = votesOf(publishers.filter(({ status }) => status === 'alive'))
+  if (serverCount > 1 && 2 * votes <= serverCount) return undefined
+
+  return publishers.filter(({ feed }) => feed.isActive).sort(byStart)[0]
+}
+
+/** Each entity has one vote. */
+function votesOf(alive: readonly DescribedMember[]): number {
+  const votes = new Map<EntityId, number>()
+  for (const member of alive) {
+    const { entity } = member.feed
+    votes.set(entity, Math.min(1, (votes.get(entity) ?? 0) + shareOf(member)))
+  }
+  return [...votes.values()].reduce((sum, vote) => sum + vote, 0)
+}
+
+/** The nodes of a pair share their vote, whichever of them is the standby. */
+function shareOf({ description: { name, partner } }: DescribedMember): number {
+  if (partner === undefined) return 1
+  if (name === partner.name) return 0.5
+  return name < partner.name ? 0.5 + tieBreak : 0.5 - tieBreak
+}
+
+function byStart(a: DescribedMember, b: DescribedMember): number {
+  return a.description.incarnation - b.description.incarnation || (a.peer < b.peer ? -1 : 1)
+}

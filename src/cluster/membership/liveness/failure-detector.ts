@@ -1,0 +1,426 @@
+/**
+ * The failure detector records what is heard of each member in its `Health`, and asks `verdict.ts`
+ * and `probing.ts` what follows from it. It has the only timer of this folder.
+ *
+ * Evidence of life has a date, so nodes can pass it on in any order and along any path.
+ */
+import type { Clock } from '../../environment.ts'
+import type { EventSink } from '../../event-queue.ts'
+import type { Head } from '../../feed/messages.ts'
+import type { Network } from '../../network/network.ts'
+import type { MembershipEvent } from '../events.ts'
+import type { Member } from '../member.ts'
+import type { Memberlist } from '../memberlist.ts'
+import { distanceOf, isSameSite, near, slowestLinkMs } from './distance.ts'
+import {
+  isLive,
+  type Departure,
+  type Health,
+  type Path,
+  type Probe,
+  type Verdict,
+} from './health.ts'
+import { Link } from './link.ts'
+import { closeAtOf, isMissed, nextOnRing, pollFor } from './probing.ts'
+import { ring, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
+import { Uptime } from './uptime.ts'
+import { deadlinesOf, verdictOf, type Surroundings } from './verdict.ts'
+
+/** How a heartbeat arrived. */
+export interface Evidence {
+  /** The neighbour that delivered it. */
+  readonly from: string
+  /** In a sync: the date of the neighbour's evidence, on the machine's clock. Default: now. */
+  readonly date?: number | undefined
+}
+
+export class FailureDetector implements Surroundings {
+  readonly heartbeatMs: number
+  readonly #memberlist: Memberlist
+  readonly #network: Pick<Network, 'greet'>
+  readonly #clock: Clock
+  readonly #events: EventSink<MembershipEvent>
+  readonly #uptime: Uptime
+  /** When the ring is pinged next. */
+  #roundAt = 0
+  /** When relays were asked last. */
+  #polledAt = Number.NEGATIVE_INFINITY
+  /** A cache of `slowestLinkMs`, which each tick and each new member renews. */
+  #slowestMs = 0
+
+  constructor(
+    memberlist: Memberlist,
+    network: Pick<Network, 'greet'>,
+    clock: Clock,
+    events: EventSink<MembershipEvent>,
+  ) {
+    this.heartbeatMs = memberlist.minHeartbeatMs
+    this.#memberlist = memberlist
+    this.#network = network
+    this.#clock = clock
+    this.#events = events
+    this.#uptime = new Uptime(clock, () => this.#tick())
+  }
+
+  start(): void {
+    this.#uptime.start()
+  }
+
+  stop(): void {
+    this.#uptime.stop()
+  }
+
+  // Reads
+
+  others(): Health[] {
+    return this.#memberlist.others().map(({ health }) => health)
+  }
+
+  distanceOf(health: Health): Distance {
+    const { self } = this.#memberlist
+    if (health === self.health) return near
+
+    const isOfSite = isSameSite(self, this.#memberlist.find(health.peer))
+    return distanceOf(health, { isOfSite, slowestMs: this.#slowestMs })
+  }
+
+  timeoutsOf(health: Health): Timeouts {
+    return timeoutsOf(health, this.distanceOf(health), this.heartbeatMs)
+  }
+
+  /** The members that this node misses on its own connections. */
+  suspicions(): Head['suspects'] {
+    const suspects = this.#memberlist.others().filter((member) => this.isAccusedHere(member))
+    return suspects.map(({ peer, health }) => ({ peer, heartbeat: health.heartbeat }))
+  }
+
+  isAccusedHere({ status, health }: Member): boolean {
+    return status === 'suspect' && health.probe?.accusers.has(this.#memberlist.self.peer) === true
+  }
+
+  /** Whether the next heartbeat of a member without a connection should have arrived. */
+  isLate({ health }: Member): boolean {
+    if (health.isConnected) return false
+    return this.#uptime.advance() >= health.evidenceAt + this.timeoutsOf(health).askMs
+  }
+
+  /** For how long no bytes have arrived on a link, without the stalls of this process. */
+  silentMsOf(link: Link): number {
+    return this.#uptime.advance() - link.dataAt
+  }
+
+  // Inputs
+
+  onHeartbeat(member: Member, head: Head, { from, date }: Evidence): void {
+    const { health } = member
+    const { goodbye } = head
+    const now = this.#uptime.advance()
+
+    health.heartbeat = head.heartbeat
+    health.intervalMs = head.nextMs
+    if (health.link !== undefined) health.link.heartbeatAt = now
+
+    const isNewest = date === undefined || date > health.heardAt
+    if (isNewest) this.#recordEvidence(health, now, date)
+    else if (goodbye === undefined) return
+
+    if (!health.isConnected) health.path = this.#pathThrough(from, health)
+    const isRestart = goodbye?.kind === 'restarts'
+    health.returnsAt = isRestart ? health.evidenceAt + goodbye.withinMs : undefined
+    if (health.status === 'unheard') {
+      health.appearedAt = health.heardAt
+      this.#measureSlowestLink()
+    }
+
+    if (goodbye?.kind === 'leaves') {
+      this.#setVerdict(member, { status: 'left', reason: 'said-goodbye' })
+      return
+    }
+    // Evidence that is too old does not bring a member back.
+    if (isLive(health) || now < deadlinesOf(health, this).deadAt) this.#judge(member, now)
+  }
+
+  /** A neighbour delivered a published message, with the suspicions of its author. */
+  onGossip({ peer: author, heartbeat, suspects }: Head, from: string): void {
+    const accuser = this.#memberlist.find(author)?.health
+    if (accuser === undefined) return
+    accuser.publishedHeartbeat = Math.max(accuser.publishedHeartbeat, heartbeat)
+
+    for (const suspicion of suspects) {
+      const member = this.#memberlist.find(suspicion.peer)
+      if (member === undefined || !isLive(member)) continue
+      const { health } = member
+
+      // The refutation can arrive before the suspicion.
+      const isRefuted = health.publishedHeartbeat > suspicion.heartbeat
+      // A far accuser of a near member can be the one with the bad link.
+      const isDoubtful =
+        this.distanceOf(health).kind === 'near' && this.distanceOf(accuser).kind === 'far'
+      if (isRefuted || isDoubtful) continue
+
+      if (!health.isConnected && !health.isAccused) health.path = this.#pathThrough(from, health)
+      const now = this.#uptime.advance()
+      this.#accuse(member, { accuser: author, now, suspectAt: now })
+    }
+  }
+
+  /** A neighbour pinged this node. On a near link it will go on, or is pinged in return. */
+  onPing(member: Member): void {
+    const { path } = member.health
+    if (path.kind !== 'connected') return
+
+    const now = this.#uptime.advance()
+    if (path.link.isNear) path.link.pingDueAt = now + ring.late * this.heartbeatMs
+    this.#recordBytes(member, now)
+    this.#uptime.wakeBy(path.link.pingDueAt)
+  }
+
+  /** A neighbour acked a ping. */
+  onAck(member: Member, roundTripMs: number): void {
+    const { health } = member
+    if (health.path.kind !== 'connected') return
+    const { link } = health.path
+
+    const now = this.#uptime.advance()
+    link.onAck(roundTripMs, now)
+    this.#recordBytes(member, now)
+    this.#uptime.wakeBy(link.pingDueAt)
+
+    // Heartbeats wait in the same queue as acks. If only acks arrive, gossipsub has lost its
+    // stream.
+    const heartbeatGapMs = Math.max(this.timeoutsOf(health).quietMs, 3 * health.intervalMs)
+    const isStreamLost = now - roundTripMs > link.heartbeatAt + heartbeatGapMs
+    if (isLive(health) && isStreamLost)
+      this.#events.emit({ type: 'connection-dead', peer: member.peer })
+  }
+
+  /** A neighbour sent a message of its own. */
+  onMessage(member: Member): void {
+    const { path } = member.health
+    if (path.kind !== 'connected') return
+
+    this.#recordBytes(member, this.#uptime.advance())
+    this.#uptime.wakeBy(path.link.pingDueAt)
+  }
+
+  /**
+   * Bytes arrived, also in a handshake. On a far link, heartbeats can wait behind a long message.
+   */
+  onData(member: Member): void {
+    const { link } = member.health
+    if (link !== undefined && !link.isNear) this.#recordBytes(member, this.#uptime.advance())
+  }
+
+  /** A neighbour has answered a sync that began so long ago. */
+  onSynced({ health }: Member, agoMs: number): void {
+    health.syncedAt = this.#uptime.advance() - agoMs
+
+    const waitsForIt = ({ status, path }: Health): boolean =>
+      status === 'suspect' && (path.kind === 'relayed' ? path.relay === health : false)
+    if (this.others().some(waitsForIt)) this.#uptime.wakeBy(0)
+  }
+
+  /** A network that cannot ping, or does not time its handshakes, has only near members. */
+  onConnect(member: Member, handshakeMs = 0): void {
+    const { health } = member
+    const link = health.link ?? new Link()
+    health.link = link
+    health.path = { kind: 'connected', link }
+
+    link.onOpen(this.#network.greet === undefined ? 0 : handshakeMs, this.#uptime.advance())
+    this.onData(member)
+    this.#uptime.wakeBy(0)
+  }
+
+  onDisconnect(member: Member): void {
+    const { health } = member
+    const now = this.#uptime.advance()
+    health.path = { kind: 'disconnected' }
+    if (!isLive(health)) return
+
+    // A probe from before this node's own stall begins anew. That happens once for each connection.
+    const { recoveredAt } = this.#uptime
+    if (now < recoveredAt) health.probe = undefined
+
+    const accuser = this.#memberlist.self.peer
+    this.#accuse(member, { accuser, now, suspectAt: Math.max(now, recoveredAt) })
+  }
+
+  /** The host of a member refuses connections. */
+  onRefused(member: Member): void {
+    const { probe } = member.health
+    if (probe === undefined || !isLive(member)) return
+
+    probe.isRefused = true
+    this.#judge(member, this.#uptime.advance())
+  }
+
+  /** Another node has heard the goodbye of a member, or an administrator has forgotten it. */
+  onLeft(member: Member, reason: Departure['reason']): void {
+    if (member.status === 'unheard' || member.isConnected) return
+    this.#setVerdict(member, { status: 'left', reason })
+  }
+
+  /** If its next run has replaced it, the members that it relayed get time to connect with that. */
+  onRemoved({ health }: Member): void {
+    if (!health.isConnected) health.path = { kind: 'unknown' }
+    if (health.returnsAt === undefined) return
+
+    const { silenceMs } = this.timeoutsOf(health)
+    health.returnsAt = Math.min(health.returnsAt, this.#uptime.advance() + silenceMs)
+  }
+
+  // Facts
+
+  #pathThrough(neighbour: string, health: Health): Path {
+    if (neighbour === health.peer) return { kind: 'disconnected' }
+
+    const relay = this.#memberlist.find(neighbour)?.health
+    return relay === undefined ? { kind: 'unknown' } : { kind: 'relayed', relay }
+  }
+
+  #recordBytes(member: Member, now: number): void {
+    const { health } = member
+    if (health.path.kind === 'connected') health.path.link.onData(now)
+    if (!isLive(health) || health.returnsAt !== undefined) return
+
+    this.#recordEvidence(health, now)
+    if (health.status === 'suspect') this.#judge(member, now)
+  }
+
+  /** Records evidence of life, from a date on the machine's clock or from now. */
+  #recordEvidence(health: Health, now: number, date?: number): void {
+    const evidenceAt = date === undefined ? now : this.#uptime.fromMachine(date, now)
+    health.evidenceAt = Math.max(health.evidenceAt, evidenceAt)
+    health.heardAt = Math.max(health.heardAt, date ?? this.#uptime.arrivedAt(now))
+
+    const isAnswered = health.probe !== undefined && health.heardAt >= health.probe.openedAt
+    if (isAnswered) health.probe = undefined
+  }
+
+  #openProbe(health: Health, now: number, suspectAt: number): Probe {
+    health.probe ??= {
+      openedAt: this.#uptime.arrivedAt(now),
+      suspectAt,
+      accusers: new Set(),
+      isRefused: false,
+      recoveredAt: undefined,
+    }
+    health.probe.suspectAt = Math.min(health.probe.suspectAt, suspectAt)
+    return health.probe
+  }
+
+  #accuse(member: Member, { accuser, now, suspectAt }: Accusation): void {
+    const { health, status: before } = member
+    if (health.returnsAt !== undefined) return
+
+    this.#openProbe(health, now, suspectAt).accusers.add(accuser)
+    this.#judge(member, now)
+    if (accuser === this.#memberlist.self.peer && member.status === before) {
+      this.#events.emit({ type: 'accused', member })
+    }
+  }
+
+  #measureSlowestLink(): void {
+    this.#slowestMs = slowestLinkMs(this.#memberlist.self, this.#memberlist.live())
+  }
+
+  // Verdicts
+
+  #judge(member: Member, now: number): void {
+    const { health } = member
+    const { recoveredAt } = this.#uptime
+    if (health.probe !== undefined && now < recoveredAt) health.probe.recoveredAt ??= recoveredAt
+
+    const verdict = verdictOf(health, this, now)
+    this.#setVerdict(member, verdict)
+    if (verdict.status !== 'dead') this.#uptime.wakeBy(Math.min(this.#roundAt, verdict.until))
+  }
+
+  #setVerdict(member: Member, verdict: Verdict | Departure): void {
+    const { health, status: before } = member
+    health.verdict = verdict
+    if (verdict.status === before) return
+
+    health.statusAt = this.#clock.now()
+    this.#memberlist.onStatusChanged()
+    this.#uptime.wakeBy(0)
+
+    this.#events.emit({ type: 'status-changed', member })
+    if (verdict.status === 'dead' && health.isConnected) {
+      this.#events.emit({ type: 'connection-dead', peer: member.peer })
+    }
+  }
+
+  // The timer
+
+  #tick(): void {
+    const now = this.#uptime.advance()
+    const isRound = now >= this.#roundAt
+    if (isRound) this.#roundAt = now + ring.ping * this.heartbeatMs
+    this.#measureSlowestLink()
+
+    const onRing = isRound ? nextOnRing(this.#memberlist.self.peer, this.others()) : []
+    const toPoll = new Set<string | undefined>()
+    for (const member of this.#memberlist.others()) {
+      if (this.#memberlist.find(member.peer) !== member) continue
+      this.#watchConnection(member, now, { isRound, isOnRing: onRing.includes(member.health) })
+      if (!isLive(member)) continue
+
+      if (member.isConnected) this.#accuseIfSilent(member, now)
+      else for (const peer of this.#peersToPoll(member.health, now)) toPoll.add(peer)
+      if (isLive(member)) this.#judge(member, now)
+    }
+
+    if (toPoll.size > 0) this.#polledAt = now
+    for (const peer of toPoll) this.#events.emit({ type: 'sync-wanted', peer })
+  }
+
+  /** Pings a neighbour when that is due, and gives up a silent connection. */
+  #watchConnection(member: Member, now: number, { isRound, isOnRing }: Round): void {
+    const { health, peer } = member
+    if (health.path.kind !== 'connected') return
+    const { link } = health.path
+    const timeouts = this.timeoutsOf(health)
+
+    const closeAt = closeAtOf(link, timeouts)
+    if (now >= closeAt) {
+      this.#events.emit({ type: 'connection-dead', peer })
+      return
+    }
+
+    const isInRound = isOnRing || (isRound && isMissed(health, link, timeouts, now))
+    if (this.#network.greet !== undefined && (isInRound || now >= link.pingDueAt)) {
+      link.onPingSent(now)
+      if (isLive(health)) this.#openProbe(health, now, now + timeouts.ackMs)
+      this.#network.greet(peer)
+    }
+    this.#uptime.wakeBy(Math.min(link.pingDueAt, closeAt, this.#roundAt))
+  }
+
+  #accuseIfSilent(member: Member, now: number): void {
+    if (member.status !== 'alive' || now < deadlinesOf(member.health, this).suspectAt) return
+    this.#accuse(member, { accuser: this.#memberlist.self.peer, now, suspectAt: now })
+  }
+
+  #peersToPoll(health: Health, now: number): readonly (string | undefined)[] {
+    if (health.returnsAt !== undefined) return []
+
+    const { deadAt } = deadlinesOf(health, this)
+    const poll = pollFor(health, this.timeoutsOf(health), { now, polledAt: this.#polledAt, deadAt })
+    this.#uptime.wakeBy(poll.nextAt)
+    return poll.peers
+  }
+}
+
+interface Accusation {
+  readonly accuser: string
+  readonly now: number
+  readonly suspectAt: number
+}
+
+interface Round {
+  /** Whether the ring is pinged in this tick. */
+  readonly isRound: boolean
+  readonly isOnRing: boolean
+}

@@ -1,0 +1,117 @@
+/**
+ * The servers that this node has known, with their addresses, and its partner in a standby pair.
+ * Unlike the memberlist it is on disk, and nothing in it expires: a partition of any length heals,
+ * and `forget` finds a server after a restart.
+ */
+import type { KnownServer, NodeStore } from '../storage/node-store.ts'
+import type { Description, Partner } from './description.ts'
+import { partnerOf } from './election/pair.ts'
+import { isLive } from './liveness/health.ts'
+import { isDescribed, serverOf, type DescribedMember, type Member } from './member.ts'
+import type { Memberlist } from './memberlist.ts'
+
+/** Of more servers, those that have left are dropped first, and then those heard longest ago. */
+const serversMax = 256
+
+type RosterStore = Pick<NodeStore, 'servers' | 'keepServers' | 'partner' | 'keepPartner'>
+
+export class Roster {
+  readonly #memberlist: Memberlist
+  readonly #store: RosterStore
+  #servers: readonly KnownServer[]
+  #partner: Partner | undefined
+
+  constructor(memberlist: Memberlist, store: RosterStore) {
+    this.#memberlist = memberlist
+    this.#store = store
+    this.#servers = store.servers
+    this.#partner = store.partner
+  }
+
+  get servers(): readonly KnownServer[] {
+    return this.#servers
+  }
+
+  get partner(): Partner | undefined {
+    return this.#partner
+  }
+
+  get addresses(): string[] {
+    return this.#servers.flatMap(({ addresses }) => addresses)
+  }
+
+  /** The servers that have not left and should be back, and that the memberlist lacks. */
+  missing(): KnownServer[] {
+    const listed = this.#memberlist.servers().map(({ description }) => description)
+    const isExpected = (server: KnownServer): boolean =>
+      !hasLeft(server) && server.isTemporary === false
+    return this.#servers.filter(
+      (server) => isExpected(server) && !listed.some((each) => isSameServer(each, server)),
+    )
+  }
+
+  /** Takes over what the memberlist knows now. Returns whether the servers have changed. */
+  update(forgotten: ReadonlySet<string>): boolean {
+    const hasChanged = this.#updateServers(forgotten)
+    this.#updatePartner(forgotten)
+    return hasChanged
+  }
+
+  #updateServers(forgotten: ReadonlySet<string>): boolean {
+    const { self } = this.#memberlist
+    const others: Member[] = this.#memberlist
+      .others()
+      .filter((member) => serverOf(member) !== serverOf(self))
+    const live = others.filter(isDescribed).filter(isLive).map(knownServerOf)
+    const leftPeers = new Set(
+      others.filter(({ status }) => status === 'left').map(({ peer }) => peer),
+    )
+
+    const absent = absentOf(this.#servers, live)
+      .filter(({ peer }) => !forgotten.has(peer))
+      .map((server) => (leftPeers.has(server.peer) ? { ...server, addresses: [] } : server))
+    const expected = absent.filter((server) => !hasLeft(server))
+    const servers = [...live, ...expected, ...absent.filter(hasLeft)].slice(0, serversMax)
+    if (JSON.stringify(servers) === JSON.stringify(this.#servers)) return false
+
+    this.#servers = servers
+    this.#store.keepServers(servers)
+    return true
+  }
+
+  #updatePartner(forgotten: ReadonlySet<string>): void {
+    const isForgotten = this.#partner !== undefined && forgotten.has(this.#partner.peer)
+    const known = isForgotten ? undefined : this.#partner
+    const partner = partnerOf(this.#memberlist.self, this.#memberlist.others(), known)
+    if (JSON.stringify(partner) === JSON.stringify(this.#partner)) return
+
+    this.#partner = partner
+    this.#store.keepPartner(partner)
+  }
+}
+
+function knownServerOf({ peer, description }: DescribedMember): KnownServer {
+  const { entity, name, addresses, isTemporary } = description
+  return { entity, name, peer, addresses, isTemporary }
+}
+
+/** Those of the known servers that are none of the live ones. */
+function absentOf(known: readonly KnownServer[], live: readonly KnownServer[]): KnownServer[] {
+  const idOf = ({ entity, name }: KnownServer): string => `${entity} ${name}`
+  const liveIds = new Set(live.map(idOf))
+  const livePeers = new Set(live.map(({ peer }) => peer))
+  const liveAddresses = new Set(live.flatMap(({ addresses }) => addresses))
+
+  return known.filter((server) => {
+    if (liveIds.has(idOf(server)) || livePeers.has(server.peer)) return false
+    // Different sites can use the same private address. So only an address without a name yields
+    // to the server that has it.
+    return server.name !== '' || !server.addresses.some((address) => liveAddresses.has(address))
+  })
+}
+
+const hasLeft = ({ addresses }: KnownServer): boolean => addresses.length === 0
+
+/** A server that was set up anew has its old name, and one that was renamed its old entity ID. */
+const isSameServer = (listed: Description, known: KnownServer): boolean =>
+  listed.entity === known.entity || listed.name === known.name

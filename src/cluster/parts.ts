@@ -1,0 +1,73 @@
+/** The parts of one run of a node. Each one is given those that stand above it in this file. */
+import type { EventSink } from './event-queue.ts'
+import { OwnFeed } from './feed/own-feed.ts'
+import { Diagnosis } from './membership/connectivity/diagnosis.ts'
+import { Dialler } from './membership/connectivity/dialler.ts'
+import { Departures } from './membership/departures.ts'
+import type { MembershipEvent } from './membership/events.ts'
+import { FailureDetector } from './membership/liveness/failure-detector.ts'
+import { Memberlist } from './membership/memberlist.ts'
+import { Roster } from './membership/roster.ts'
+import { Libp2pNetwork } from './network/libp2p-network.ts'
+import type { Network } from './network/network.ts'
+import type { Settings } from './options.ts'
+import { Readiness } from './readiness.ts'
+import { Author } from './replication/author.ts'
+import { EntryLimit } from './replication/entry-limit.ts'
+import type { ReplicationEvent } from './replication/events.ts'
+import { Gossip } from './replication/gossip.ts'
+import { Lasting } from './replication/lasting.ts'
+import { Receiver } from './replication/receiver.ts'
+import { Replica } from './replication/replica.ts'
+import { SyncClient } from './replication/sync/client.ts'
+import { DigestExchange } from './replication/sync/compat-0.4.ts'
+import { SyncScheduler } from './replication/sync/scheduler.ts'
+import { SyncServer } from './replication/sync/server.ts'
+import type { NodeStore } from './storage/node-store.ts'
+
+export type EngineEvent = MembershipEvent | ReplicationEvent
+
+export type Parts = Readonly<ReturnType<typeof createParts>>
+
+export function createParts(settings: Settings, store: NodeStore, events: EventSink<EngineEvent>) {
+  const { clock } = settings
+  const network: Network =
+    settings.network?.() ?? new Libp2pNetwork({ ...settings, hasSecondPort: store.hasSecondPort })
+  const own = new OwnFeed(settings.identity())
+
+  const memberlist = new Memberlist(own, clock, settings.heartbeatMs)
+  const detector = new FailureDetector(memberlist, network, clock, events)
+  const departures = new Departures(memberlist, detector, clock)
+  const roster = new Roster(memberlist, store)
+  const dialler = new Dialler(memberlist, network, clock, events)
+  const diagnosis = new Diagnosis({
+    memberlist,
+    dialler,
+    network,
+    clock,
+    isSearching: settings.mdns !== false,
+    farTimeoutMs: Math.max(0, ...Object.values(store.far)),
+  })
+
+  const channels = Array.from(settings.channels.values(), ({ channel }) => channel)
+  const lasting = new Lasting(channels, events, own, store, clock)
+  const replica = new Replica(memberlist, departures, lasting, events)
+  const entryLimit = new EntryLimit(memberlist, settings.entriesMax)
+  const receiver = new Receiver({ memberlist, detector, replica, entryLimit, network, events })
+  const gossip = new Gossip({ memberlist, detector, receiver, network, clock, events })
+  const author = new Author(settings, own, replica, lasting, gossip, store)
+
+  const digests = new DigestExchange(memberlist, lasting, events)
+  const bothSides = { memberlist, receiver, gossip, lasting, digests, clock, events }
+  const server = new SyncServer(bothSides)
+  const client = new SyncClient({ ...bothSides, detector, dialler, network })
+  const scheduler = new SyncScheduler({ memberlist, detector, client, clock })
+
+  const { seeds } = dialler
+  const readiness = new Readiness({ memberlist, detector, seeds, client, scheduler, store, clock })
+
+  const surroundings = { settings, clock, store, network }
+  const membership = { memberlist, detector, departures, roster, dialler, diagnosis }
+  const replication = { lasting, replica, entryLimit, receiver, gossip, author }
+  return { ...surroundings, ...membership, ...replication, server, client, scheduler, readiness }
+}

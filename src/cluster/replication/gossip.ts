@@ -1,0 +1,181 @@
+/**
+ * Gossip: this node publishes the new updates of its feed under a signed head, through gossipsub.
+ * It hands the messages of others to the receiver, and decides which of them gossipsub forwards.
+ */
+import { pause, type Cancel, type Clock } from '../environment.ts'
+import type { EventSink } from '../event-queue.ts'
+import { GossipMessage, type Goodbye, type Message } from '../feed/messages.ts'
+import { commitMax, type OwnFeed, type Presence } from '../feed/own-feed.ts'
+import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
+import type { Network } from '../network/network.ts'
+import type { ReplicationEvent } from './events.ts'
+import { Pace } from './pace.ts'
+import type { Receiver } from './receiver.ts'
+
+/** A turn of the event loop that brings so many changes is part of a burst. */
+const burstChanges = 100
+
+/**
+ * A larger message is published without its updates. Each receiver fetches them at its own pace.
+ */
+const updatesMaxBytes = 256 * 1024
+
+type Phase =
+  | { readonly kind: 'preparing' }
+  | { readonly kind: 'publishing' }
+  /** Its last sync responses must repeat the goodbye, or they would pass for its return. */
+  | { readonly kind: 'stopped'; readonly goodbye: Goodbye | undefined }
+
+export interface GossipParts {
+  readonly memberlist: Memberlist
+  readonly detector: FailureDetector
+  readonly receiver: Receiver
+  readonly network: Pick<Network, 'publish'>
+  readonly clock: Clock
+  readonly events: EventSink<ReplicationEvent>
+}
+
+export class Gossip {
+  readonly #parts: GossipParts
+  readonly #own: OwnFeed
+  readonly #pace = new Pace()
+  #phase: Phase = { kind: 'preparing' }
+  #isCommitDue = false
+  /** Another node suspects this one, and the next message refutes that. */
+  #isRefuting = false
+  #cancelHeartbeat: Cancel = () => {}
+
+  constructor(parts: GossipParts) {
+    this.#parts = parts
+    this.#own = parts.memberlist.self.feed
+  }
+
+  get isPublishing(): boolean {
+    return this.#phase.kind === 'publishing'
+  }
+
+  /** Commits what was set before the start. Other nodes would otherwise switch to a part of it. */
+  async prepare(): Promise<void> {
+    while (this.#own.hasChanges) {
+      this.#own.commit()
+      await pause(this.#parts.clock, 0)
+    }
+  }
+
+  start(): void {
+    this.#phase = { kind: 'publishing' }
+  }
+
+  /** Publishes the last changes, and tells the other nodes whether this one will be back. */
+  stop(goodbye: Goodbye): void {
+    const wasPublishing = this.isPublishing
+    while (wasPublishing && this.#own.hasChanges) this.commit()
+
+    this.#phase = { kind: 'stopped', goodbye: wasPublishing ? goodbye : undefined }
+    if (wasPublishing) this.#publish(this.#own.commit(this.#presence()))
+    this.#cancelHeartbeat()
+  }
+
+  /** A published message arrived. Returns whether the neighbours of this node need it from here. */
+  onMessage(data: Uint8Array, from: string): boolean {
+    const { memberlist, detector, receiver, events } = this.#parts
+    const gossip = decoded(data)
+    if (gossip === undefined) return false
+
+    const { view, ...message } = gossip
+    if (!receiver.receive(message, { from, via: 'gossip' })) return false
+    detector.onGossip(message, from)
+
+    const member = memberlist.find(message.peer)
+    if (member !== undefined && view !== undefined)
+      events.emit({ type: 'view-heard', member, view })
+
+    if (message.suspects.some(({ peer }) => peer === this.#own.peer)) {
+      this.#isRefuting = true
+      this.commitSoon()
+    }
+    return message.signature.length > 0 && memberlist.needsForwarding(message.connections)
+  }
+
+  /** Signs a new head for a sync, without publishing it. */
+  signHead(): Message {
+    return this.#own.signHead(this.#presence())
+  }
+
+  /**
+   * The first changes after a pause are published at the end of the current turn. The following
+   * ones wait, and share a message.
+   */
+  commitSoon(): void {
+    if (this.#isCommitDue || !this.isPublishing) return
+    this.#isCommitDue = true
+
+    const { clock } = this.#parts
+    const waitMs = this.#pace.waitMs(clock.now())
+    if (waitMs <= 0) queueMicrotask(() => this.#commitAfterBurst(0))
+    else clock.after(waitMs, () => this.#commitAfterBurst(0))
+  }
+
+  /** Publishes the waiting changes, or a heartbeat. */
+  commit(): void {
+    const { clock } = this.#parts
+    this.#isCommitDue = false
+    if (!this.isPublishing) return
+
+    this.#pace.onMessage(this.#own.waitingCount, clock.now())
+    this.#publish(this.#own.commit(this.#presence()))
+
+    if (this.#own.hasChanges) {
+      this.#isCommitDue = true
+      clock.after(0, () => this.#commitAfterBurst(0))
+    }
+  }
+
+  /** Commits when a burst has ended or fills a message. Fewer messages take less processor time. */
+  #commitAfterBurst(countBefore: number): void {
+    const count = this.#own.waitingCount
+    const isGrowing = count - countBefore >= burstChanges && count < commitMax.changes
+    if (isGrowing) this.#parts.clock.after(0, () => this.#commitAfterBurst(count))
+    else this.commit()
+  }
+
+  #presence(): Presence {
+    const { memberlist, detector } = this.#parts
+    const suspects = detector.suspicions()
+    // A suspicion and its refutation must reach every node, also where a connection is dead. All
+    // nodes forward the messages of an author without connections.
+    const isUrgent = this.#isRefuting || suspects.length > 0
+    return {
+      nextMs: memberlist.heartbeatMs,
+      connections: isUrgent ? 0 : memberlist.neighbours().length,
+      suspects,
+      goodbye: this.#phase.kind === 'stopped' ? this.#phase.goodbye : undefined,
+    }
+  }
+
+  /**
+   * Every message is also a heartbeat. A separate one follows only if nothing else is published.
+   */
+  #publish(message: Message): void {
+    const { memberlist, network, clock } = this.#parts
+    const gossip = { ...message, view: memberlist.view }
+    const whole = GossipMessage.encode(gossip)
+    const fits = whole.length <= updatesMaxBytes
+    network.publish(
+      fits ? whole : GossipMessage.encode({ ...gossip, first: gossip.length, updates: [] }),
+    )
+    this.#isRefuting = false
+
+    this.#cancelHeartbeat()
+    this.#cancelHeartbeat = clock.after(memberlist.heartbeatMs, () => this.commit())
+  }
+}
+
+function decoded(data: Uint8Array): GossipMessage | undefined {
+  try {
+    return GossipMessage.decode(data)
+  } catch {
+    return undefined
+  }
+}

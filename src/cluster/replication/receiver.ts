@@ -1,0 +1,129 @@
+/**
+ * Takes the signed messages of other nodes, from gossip and from syncs. Their heads go to the
+ * failure detector at once, and their updates to the replica in turn.
+ */
+import type { Work } from '../environment.ts'
+import type { EventSink } from '../event-queue.ts'
+import type { Via } from '../feed/feed-copy.ts'
+import { Head, type Message } from '../feed/messages.ts'
+import type { Evidence, FailureDetector } from '../membership/liveness/failure-detector.ts'
+import type { OtherMember } from '../membership/member.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
+import type { Network } from '../network/network.ts'
+import type { EntryLimit } from './entry-limit.ts'
+import type { ReplicationEvent } from './events.ts'
+import { Inbox } from './inbox.ts'
+import type { Replica } from './replica.ts'
+
+/** How a message arrived. */
+export interface Delivery extends Evidence {
+  readonly via: Via
+}
+
+export interface ReceiverParts {
+  readonly memberlist: Memberlist
+  readonly detector: FailureDetector
+  readonly replica: Replica
+  readonly entryLimit: EntryLimit
+  readonly network: Pick<Network, 'graft'>
+  readonly events: EventSink<ReplicationEvent>
+}
+
+export class Receiver {
+  readonly #parts: ReceiverParts
+  readonly #inbox: Inbox
+
+  constructor(parts: ReceiverParts) {
+    this.#parts = parts
+    this.#inbox = new Inbox(parts.events)
+  }
+
+  stop(): void {
+    this.#inbox.clear()
+  }
+
+  /** Resolves when the messages that have arrived so far are applied. */
+  applied(): Promise<unknown> {
+    return this.#inbox.done()
+  }
+
+  /** Returns whether the message is a genuine one of another node. */
+  receive(message: Message, delivery: Delivery): boolean {
+    const { memberlist, detector } = this.#parts
+    if (!this.#isGenuine(message, delivery.from)) return false
+
+    const member = memberlist.getOrAdd(message.peer)
+    const isFromAuthor = delivery.from === message.peer
+    if (isFromAuthor) detector.onMessage(member)
+
+    // A copy that a sync passes on is evidence of life only with a date.
+    const isPassedOn = delivery.via === 'sync' && !isFromAuthor
+    if (!isPassedOn) this.receiveHead(member, message, { from: delivery.from })
+    else if (delivery.date !== undefined) this.receiveHead(member, message, delivery)
+
+    this.#inbox.add(member, this.#apply(member, message, delivery))
+    return true
+  }
+
+  /** Takes a genuine head as evidence of life, unless this node has better evidence. */
+  receiveHead(member: OtherMember, head: Head, evidence: Evidence): void {
+    const { detector, network } = this.#parts
+    const { feed, health } = member
+    const isRelayed = evidence.date !== undefined
+
+    // A sync may repeat the newest heartbeat, because it can bring a later date for it.
+    const isNew = head.heartbeat > health.heartbeat
+    const isRepeated = isRelayed && head.heartbeat === health.heartbeat
+    if (!isNew && !isRepeated) return
+
+    // A head that is older than the copy must not activate it: its machine can have been restored
+    // from a snapshot.
+    if (!feed.isActive && head.heartbeat < feed.passedOnHeartbeat) return
+    if (isRelayed && speaksForItself(member)) return
+
+    // A sync has brought what gossip has not. So this link can be the only one between two groups.
+    if (isRelayed && isNew && detector.isLate(member)) network.graft?.(evidence.from)
+
+    feed.announce(head)
+    detector.onHeartbeat(member, head, evidence)
+  }
+
+  #isGenuine(message: Message, neighbour: string): boolean {
+    const own = this.#parts.memberlist.self.feed
+    // Neighbours would take a message that this node forwards in its own name for genuine.
+    if (message.peer === own.peer) return false
+    // The connection has already proved the key of the neighbour itself.
+    if (message.peer === neighbour) return true
+
+    return own.identity.verify(message.peer, Head.encode(message), message.signature)
+  }
+
+  *#apply(member: OtherMember, message: Message, { from, via }: Delivery): Work {
+    const { memberlist, replica, entryLimit, events } = this.#parts
+    // Its successor can have replaced the member while the message waited.
+    if (memberlist.find(member.peer) !== member) return
+
+    if (via === 'sync' && from !== member.peer) {
+      const { feed } = member
+      feed.passedOnHeartbeat = Math.max(feed.passedOnHeartbeat, message.heartbeat)
+      // What others have beyond the news of the author can be from before its return to a snapshot.
+      if (speaksForItself(member) && feed.isActive && feed.isComplete) return
+      feed.entryCount = message.entries
+    }
+
+    const isTooLarge = entryLimit.isTooLarge(member)
+    if (isTooLarge !== member.feed.isIgnored) replica.setIgnored(member, isTooLarge)
+    if (isTooLarge) return
+
+    yield* replica.apply(member, message, via)
+    if (member.feed.isComplete || this.#inbox.hasMore(member)) return
+
+    // After a sync only the author is sure to have more. Without a connection with it, its next
+    // heartbeat leads to another sync.
+    if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from })
+    else if (member.isConnected) events.emit({ type: 'sync-wanted', peer: member.peer })
+  }
+}
+
+const speaksForItself = ({ isConnected, status }: OtherMember): boolean =>
+  isConnected && status === 'alive'

@@ -1,0 +1,145 @@
+/**
+ * Decides when this node syncs, and with whom. Anti-entropy fetches what gossip did not deliver,
+ * and alone makes every connected cluster converge.
+ */
+import type { Cancel, Clock } from '../../environment.ts'
+import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
+import type { Member } from '../../membership/member.ts'
+import type { Memberlist } from '../../membership/memberlist.ts'
+import { limits } from '../../network/limits.ts'
+import type { Purpose, SyncClient } from './client.ts'
+
+/** Regular syncs compare lasting values and clocks, and measure the round trip. */
+const heartbeatsPerSync = 5
+
+/** A sync with a near neighbour has stalled if no part has arrived for this time. */
+const nearProgressMs = limits.progressMs(undefined)
+
+export interface SchedulerParts {
+  readonly memberlist: Memberlist
+  readonly detector: Pick<FailureDetector, 'silentMsOf'>
+  readonly client: Pick<SyncClient, 'sync'>
+  readonly clock: Clock
+}
+
+export class SyncScheduler {
+  readonly #parts: SchedulerParts
+  /** The peers to sync with. */
+  readonly #waiting = new Map<string, Purpose>()
+  /** When each sync began that is under way. */
+  readonly #running = new Map<string, number>()
+  #tickCount = 0
+  #neighbourTurn = 0
+  #cancelDelayed: Cancel = () => {}
+  #cancelRetry: Cancel = () => {}
+
+  constructor(parts: SchedulerParts) {
+    this.#parts = parts
+  }
+
+  /** Whether responses are outstanding, which can bring missing updates. */
+  get isSyncing(): boolean {
+    return this.#waiting.size + this.#running.size > 0
+  }
+
+  stop(): void {
+    this.#waiting.clear()
+    this.#cancelDelayed()
+    this.#cancelRetry()
+  }
+
+  /** Syncs with a peer as soon as it has its turn. Without a peer it takes the next neighbour. */
+  request(peer: string | undefined = this.#nextNeighbour(), purpose: Purpose = 'fetch'): void {
+    if (peer === undefined) return
+    if (this.#waiting.get(peer) !== 'fetch') this.#waiting.set(peer, purpose)
+    this.#beginNext()
+  }
+
+  /** Syncs with the next neighbour after half a heartbeat. A later call starts the wait anew. */
+  requestSoon(): void {
+    const { memberlist, clock } = this.#parts
+    this.#cancelDelayed()
+    this.#cancelDelayed = clock.after(memberlist.minHeartbeatMs / 2, () => this.request())
+  }
+
+  /** Views also differ while news is on its way, so a sync follows only if the difference lasts. */
+  onView({ peer, isConnected, sync }: Member, view: number): void {
+    const { memberlist, clock } = this.#parts
+    if (!isConnected) return
+    if (view === memberlist.view) {
+      sync.viewDiffersSince = undefined
+      return
+    }
+
+    const now = clock.now()
+    sync.viewDiffersSince ??= now
+    if (now < sync.viewDiffersSince + memberlist.minHeartbeatMs / 2) return
+
+    sync.viewDiffersSince = undefined
+    this.request(peer)
+  }
+
+  /** Call it once for each heartbeat. */
+  tick(): void {
+    this.#tickCount += 1
+    if (this.#tickCount % heartbeatsPerSync === 0) this.request()
+  }
+
+  #nextNeighbour(): string | undefined {
+    const neighbours = this.#parts.memberlist
+      .neighbours()
+      .filter(({ status }) => status === 'alive')
+    this.#neighbourTurn += 1
+    return neighbours[this.#neighbourTurn % neighbours.length]?.peer
+  }
+
+  /** One peer is asked at a time, so that a new node gets each feed only once. */
+  #beginNext(): void {
+    const { clock } = this.#parts
+    const now = clock.now()
+    this.#cancelRetry()
+
+    const waiting = [...this.#waiting]
+    const near = waiting.filter(([peer]) => !this.#isFar(peer))
+    const far = waiting.filter(([peer]) => this.#isFar(peer))
+    for (const [peer, purpose] of [...near, ...far]) {
+      if (this.#mustWait(peer, now)) continue
+      this.#waiting.delete(peer)
+      this.#running.set(peer, now)
+      void this.#run(peer, purpose)
+    }
+
+    if (this.#waiting.size > 0) {
+      this.#cancelRetry = clock.after(nearProgressMs / 2, () => this.#beginNext())
+    }
+  }
+
+  #mustWait(peer: string, now: number): boolean {
+    if (this.#running.has(peer)) return true
+
+    const { memberlist, detector } = this.#parts
+    return [...this.#running].some(([other, beganAt]) => {
+      const member = memberlist.find(other)
+      const link = member?.health.link
+      const progressAt = Math.max(beganAt, member?.sync.partAt ?? beganAt)
+      // A near peer does not wait long for a far one, which can take minutes.
+      if (link === undefined || link.isNear || !this.#isFar(peer))
+        return now < progressAt + nearProgressMs
+
+      // On a slow link one part takes long, and its bytes show the progress.
+      const silentMs = Math.min(now - progressAt, detector.silentMsOf(link))
+      return silentMs < limits.progressMs(link.roundTripMs)
+    })
+  }
+
+  #isFar(peer: string): boolean {
+    return this.#parts.memberlist.find(peer)?.health.link?.isNear === false
+  }
+
+  async #run(peer: string, purpose: Purpose): Promise<void> {
+    // A peer that does not respond is dead, or its next heartbeat leads to another sync.
+    await this.#parts.client.sync(peer, purpose).catch(() => {})
+    this.#running.delete(peer)
+    this.#beginNext()
+  }
+}

@@ -1,0 +1,124 @@
+/** The responding side of a sync: a header, then lasting values, then the missing updates. */
+import { deflateRawSync } from 'node:zlib'
+import type { Clock } from '../../environment.ts'
+import type { EventSink } from '../../event-queue.ts'
+import { PassedOn, SyncRequest, SyncResponse } from '../../feed/messages.ts'
+import { isLive } from '../../membership/liveness/health.ts'
+import type { OtherMember } from '../../membership/member.ts'
+import type { Memberlist } from '../../membership/memberlist.ts'
+import type { ReplicationEvent } from '../events.ts'
+import type { Gossip } from '../gossip.ts'
+import { groupsFor, partsFor, type LastingAnswer } from '../lasting-sync.ts'
+import type { Lasting } from '../lasting.ts'
+import type { Receiver } from '../receiver.ts'
+import type { DigestExchange } from './compat-0.4.ts'
+
+export interface ServerParts {
+  readonly memberlist: Memberlist
+  readonly receiver: Pick<Receiver, 'receiveHead'>
+  readonly gossip: Pick<Gossip, 'signHead'>
+  readonly lasting: Lasting
+  readonly digests: DigestExchange
+  readonly clock: Clock
+  readonly events: EventSink<ReplicationEvent>
+}
+
+export class SyncServer {
+  readonly #parts: ServerParts
+
+  constructor(parts: ServerParts) {
+    this.#parts = parts
+  }
+
+  /** Takes a request. Each part of the response is made when the network is ready to send it. */
+  respond(peer: string, data: Uint8Array): Iterable<Uint8Array> {
+    const { memberlist, receiver } = this.#parts
+    const request = SyncRequest.decode(data)
+    const asker = memberlist.getOrAdd(peer)
+    if (request.heartbeat.peer === peer)
+      receiver.receiveHead(asker, request.heartbeat, { from: peer })
+
+    return this.#response(asker, request, this.#compareLasting(asker, request))
+  }
+
+  /** The first request has a checksum for each channel, and a second one also those of buckets. */
+  #compareLasting(asker: OtherMember, request: SyncRequest): LastingAnswer {
+    const { lasting, digests, events } = this.#parts
+    const { sums, buckets = [], isReturn } = request
+    if (sums === undefined) return digests.answer(asker, request)
+    digests.noteLaterRelease(asker)
+
+    const groups = groupsFor(lasting, sums)
+    const differs = groups.length > 0
+    const isSecond = buckets.length > 0
+    if (isSecond && differs && isReturn !== true) {
+      events.emit({ type: 'return-sync-wanted', peer: asker.peer })
+    }
+    return { differs, groups: isSecond ? [] : groups, parts: partsFor(lasting, buckets) }
+  }
+
+  *#response(
+    asker: OtherMember,
+    request: SyncRequest,
+    lasting: LastingAnswer,
+  ): Generator<Uint8Array> {
+    const packed = (part: Uint8Array): Uint8Array =>
+      request.deflate === true ? deflateRawSync(part, { level: 3 }) : part
+
+    this.#parts.gossip.signHead()
+    yield SyncResponse.encode(this.#header(asker, request, lasting))
+    for (const part of lasting.parts) yield packed(part)
+    for (const message of this.#missingUpdates(asker, request))
+      yield packed(PassedOn.encode(message))
+  }
+
+  #header(asker: OtherMember, request: SyncRequest, lasting: LastingAnswer): SyncResponse {
+    const { memberlist, clock } = this.#parts
+    const feeds = memberlist.all().map(({ feed }) => feed)
+    const hasLeft = (peer: string): boolean => memberlist.find(peer)?.status === 'left'
+    return {
+      feeds: feeds.map(({ peer, length, isActive }) => ({ peer, length, isActive })),
+      heartbeat: Math.max(asker.health.heartbeat, asker.feed.passedOnHeartbeat),
+      wallMs: Math.max(0, clock.wallMs()),
+      lastingParts: lasting.parts.count,
+      deflate: request.deflate === true,
+      differs: lasting.differs,
+      left: [...doubtedIn(request)].filter(hasLeft),
+      groups: lasting.groups,
+    }
+  }
+
+  *#missingUpdates(asker: OtherMember, request: SyncRequest): Generator<PassedOn> {
+    const { memberlist } = this.#parts
+    const lengths = new Map(request.versions.map(({ peer, length }) => [peer, length]))
+    // Releases before 0.5 do not tell who is overdue, and cannot use evidence of life.
+    const wantsEvidence = request.overdue === undefined ? new Set() : doubtedIn(request)
+
+    // The own feed is always included, because its head is a heartbeat.
+    const own = memberlist.self.feed
+    for (const message of own.since(lengths.get(own.peer) ?? 0))
+      yield { ...message, ageMs: undefined }
+
+    for (const member of memberlist.others()) {
+      const { feed, peer } = member
+      if (!isLive(member) || member === asker || !feed.canBePassedOn) continue
+
+      const length = lengths.get(peer) ?? 0
+      if (feed.length <= length && !wantsEvidence.has(peer)) continue
+
+      const ageMs = this.#evidenceAgeOf(member)
+      for (const message of feed.since(length)) yield { ...message, ageMs }
+    }
+  }
+
+  /** This node gives no evidence of a member that it doubts, or whose copy has old values. */
+  #evidenceAgeOf({ health, feed }: OtherMember): number | undefined {
+    const isTrusted = health.status === 'alive' || health.returnsAt !== undefined
+    if (!isTrusted || !feed.isComplete) return undefined
+    return Math.max(0, Math.ceil(this.#parts.clock.now() - health.heardAt))
+  }
+}
+
+/** The peers that the asking node takes for dead, or has not heard in time. */
+const doubtedIn = ({ missed = [], overdue = [] }: SyncRequest): Set<string> =>
+  new Set([...missed, ...overdue])

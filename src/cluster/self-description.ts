@@ -1,0 +1,80 @@
+/** Keeps the description of this node up to date in its feed. */
+import type { EntityId } from '../model/entity-id.ts'
+import { descriptionKey } from './feed/feed.ts'
+import type { Departures } from './membership/departures.ts'
+import type { DescribedChannel, Description, Facts } from './membership/description.ts'
+import { describeSite } from './membership/liveness/distance.ts'
+import type { Memberlist } from './membership/memberlist.ts'
+import type { Roster } from './membership/roster.ts'
+import type { Network } from './network/network.ts'
+import type { Settings } from './options.ts'
+import type { Gossip } from './replication/gossip.ts'
+import type { Replica } from './replication/replica.ts'
+
+/** What the application has told its node. It outlasts a run. */
+export interface Role {
+  isStandby: boolean
+  facts: () => Facts
+}
+
+/** Who this node is in the present run. */
+export interface Run {
+  readonly entity: EntityId
+  readonly incarnation: number
+}
+
+export interface SelfDescriptionParts {
+  readonly settings: Settings
+  readonly role: Readonly<Role>
+  readonly memberlist: Memberlist
+  readonly departures: Pick<Departures, 'forgets'>
+  readonly roster: Pick<Roster, 'partner'>
+  readonly network: Pick<Network, 'addresses'>
+  readonly replica: Pick<Replica, 'setOwn'>
+  readonly gossip: Pick<Gossip, 'commitSoon'>
+}
+
+export class SelfDescription {
+  readonly #parts: SelfDescriptionParts
+
+  constructor(parts: SelfDescriptionParts) {
+    this.#parts = parts
+  }
+
+  /** Publishes the description if it has changed. */
+  publish(run: Run): void {
+    const { memberlist, replica, gossip } = this.#parts
+    const { channel, key } = descriptionKey
+    const description = this.#describe(run)
+    const [known, time = 0] = memberlist.self.feed.get(channel, key) ?? []
+    if (JSON.stringify(known) === JSON.stringify(description)) return
+
+    replica.setOwn(channel, key, [description, time + 1])
+    gossip.commitSoon()
+  }
+
+  #describe({ entity, incarnation }: Run): Description {
+    const { settings, role, memberlist, departures, roster, network } = this.#parts
+    const { name, entityId, storage, dataDirectory, heartbeatMs } = settings
+    const { partner } = roster
+    const { forgets } = departures
+    return {
+      entity,
+      name,
+      incarnation,
+      channels: describedChannelsOf(settings),
+      addresses: network.addresses(),
+      facts: role.facts(),
+      isTemporary: [entityId, storage, dataDirectory].every((option) => option === undefined),
+      ...(role.isStandby && { isStandby: true }),
+      ...(partner !== undefined && { partner }),
+      heartbeatMs,
+      ...describeSite(memberlist.self, memberlist.live()),
+      ...(forgets.length > 0 && { forgets }),
+    }
+  }
+}
+
+function describedChannelsOf({ channels }: Settings): DescribedChannel[] {
+  return [...channels.values()].map((open) => ({ ...open, channel: open.channel.name }))
+}
