@@ -65,7 +65,8 @@ export class Timer {
 
   stop(): void {
     this.#cancel?.()
-    ;[this.#cancel, this.#dueAt] = [undefined, Number.POSITIVE_INFINITY]
+    this.#cancel = undefined
+    this.#dueAt = Number.POSITIVE_INFINITY
   }
 
   /** Makes it call at this time of the clock at the latest. */
@@ -109,35 +110,6 @@ export function onAbort(
   if (signal?.aborted === true) call()
   else signal?.addEventListener('abort', call, { once: true, signal: settled })
 }
-
-/** Longer steps would delay the messages of other nodes. */
-const stepMaxMs = 8
-
-/** Work that can pause where it yields. It yields true where it must. */
-export type Work = Generator<boolean | void, void>
-
-/**
- * Does long work in steps, between which the process can do other things. Short work is done when
- * the call returns.
- */
-export function runInSteps(clock: Clock, work: Work): void {
-  const end = clock.now() + stepMaxMs
-  let step = work.next()
-  while (step.done !== true && step.value !== true && clock.now() < end) step = work.next()
-  if (step.done !== true) clock.after(0, () => runInSteps(clock, work))
-}
-
-/** The same. Resolves when the work is done. */
-export const inSteps = (clock: Clock, work: Work): Promise<void> =>
-  new Promise((resolve) =>
-    runInSteps(
-      clock,
-      (function* (): Work {
-        yield* work
-        resolve()
-      })(),
-    ),
-  )
 
 export const logLevels = ['error', 'warn', 'info', 'debug'] as const
 export type LogLevel = (typeof logLevels)[number]

@@ -86,7 +86,9 @@ export class Reporter {
   /** An alarm is over with the sentence with which it began, so that a reader can pair the two. */
   #reportAlarms(): void {
     const { log } = this.#node.settings
-    const present = new Map(alarmsOf(this.#node).map((alarm) => [alarm.sentence, alarm]))
+    const present = new Map(
+      alarmsOf(this.#node).map((alarm) => [`${alarm.kind} ${alarm.subject}`, alarm]),
+    )
 
     for (const [id, alarm] of present) {
       if (this.#alarms.has(id)) continue

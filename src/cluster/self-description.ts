@@ -1,8 +1,14 @@
 /** Keeps the description of this node up to date in its feed. */
 import type { EntityId } from '../model/entity-id.ts'
+import { messageOf } from '../model/value.ts'
 import { descriptionKey } from './feed/feed.ts'
 import type { Departures } from './membership/departures.ts'
-import type { DescribedChannel, Description, Facts } from './membership/description.ts'
+import {
+  factsOf,
+  type DescribedChannel,
+  type Description,
+  type Facts,
+} from './membership/description.ts'
 import { describeSite } from './membership/liveness/distance.ts'
 import type { Memberlist } from './membership/memberlist.ts'
 import type { Roster } from './membership/roster.ts'
@@ -36,6 +42,9 @@ export interface SelfDescriptionParts {
 
 export class SelfDescription {
   readonly #parts: SelfDescriptionParts
+  /** The last facts that the application gave. */
+  #facts: Facts = {}
+  #isFactsFailing = false
 
   constructor(parts: SelfDescriptionParts) {
     this.#parts = parts
@@ -45,12 +54,26 @@ export class SelfDescription {
   publish(run: Run): void {
     const { memberlist, replica, gossip } = this.#parts
     const { channel, key } = descriptionKey
+    this.#askForFacts()
     const description = this.#describe(run)
     const [known, time = 0] = memberlist.self.feed.get(channel, key) ?? []
     if (JSON.stringify(known) === JSON.stringify(description)) return
 
     replica.setOwn(channel, key, [description, time + 1])
     gossip.commitSoon()
+  }
+
+  /** It is called from a timer, where an error of the application would end the process. */
+  #askForFacts(): void {
+    const { role, settings } = this.#parts
+    try {
+      this.#facts = factsOf(role.facts())
+      this.#isFactsFailing = false
+    } catch (error) {
+      const sentence = `the function given to introduce throws "${messageOf(error)}": the earlier facts stay`
+      if (!this.#isFactsFailing) settings.log.warn(sentence)
+      this.#isFactsFailing = true
+    }
   }
 
   #describe({ entity, incarnation }: Run): Description {
@@ -64,7 +87,7 @@ export class SelfDescription {
       incarnation,
       channels: describedChannelsOf(settings),
       addresses: network.addresses(),
-      facts: role.facts(),
+      facts: this.#facts,
       isTemporary: [entityId, storage, dataDirectory].every((option) => option === undefined),
       ...(role.isStandby && { isStandby: true }),
       ...(partner !== undefined && { partner }),

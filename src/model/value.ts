@@ -66,6 +66,21 @@ export function copyOf<Value>(value: Value): Value {
     : value
 }
 
+/** JSON in which the fields of each object are sorted, so that equal data gives equal text. */
+export function canonicalText(value: unknown): string {
+  if (typeof value !== 'object') return JSON.stringify(value)
+  return JSON.stringify(value, (_, part: unknown) => {
+    if (typeof part !== 'object' || part === null || Array.isArray(part)) return part
+    return Object.fromEntries(Object.entries(part).sort(([a], [b]) => (a < b ? -1 : 1)))
+  })
+}
+
+/** Compares plain data. The order of the fields of an object does not matter. */
+export function isSame(a: unknown, b: unknown): boolean {
+  if (a === b) return true
+  return typeof a === 'object' && typeof b === 'object' && canonicalText(a) === canonicalText(b)
+}
+
 interface JsonFault {
   readonly path: string
   readonly what: string

@@ -91,3 +91,14 @@ export function readDescription(value: unknown): Description | undefined {
   const isValid = Object.entries(checks).every(([name, check]) => check(fields[name]))
   return isValid ? (value as Description) : undefined
 }
+
+/**
+ * Makes facts of what JavaScript can pass. Numbers and booleans become strings, and the rest goes.
+ */
+export function factsOf(given: unknown): Facts {
+  const fields = isObject(given) ? Object.entries(given as object) : []
+  const printable = fields.filter(([, value]) =>
+    ['string', 'number', 'boolean'].includes(typeof value),
+  )
+  return Object.fromEntries(printable.map(([name, value]) => [name, String(value)]))
+}

@@ -62,7 +62,10 @@ export class Roster {
     const others: Member[] = this.#memberlist
       .others()
       .filter((member) => serverOf(member) !== serverOf(self))
-    const live = others.filter(isDescribed).filter(isLive).map(knownServerOf)
+    const live = others
+      .filter(isDescribed)
+      .filter(isLive)
+      .map((member) => this.#recordOf(member))
     const leftPeers = new Set(
       others.filter(({ status }) => status === 'left').map(({ peer }) => peer),
     )
@@ -79,6 +82,25 @@ export class Roster {
     return true
   }
 
+  #recordOf({ peer, description }: DescribedMember): KnownServer {
+    const { entity, name, addresses, isTemporary } = description
+    const wasShared = this.#servers.some(
+      (known) => known.entity === entity && known.name === name && known.isNameShared === true,
+    )
+    const isShared = this.#memberlist.all().some((other) => {
+      const isNamesake = other.description?.name === name && other.feed.entity !== entity
+      return isNamesake && other.status === 'alive'
+    })
+    return {
+      entity,
+      name,
+      peer,
+      addresses,
+      isTemporary,
+      ...((wasShared || isShared) && { isNameShared: true }),
+    }
+  }
+
   #updatePartner(forgotten: ReadonlySet<string>): void {
     const isForgotten = this.#partner !== undefined && forgotten.has(this.#partner.peer)
     const known = isForgotten ? undefined : this.#partner
@@ -88,11 +110,6 @@ export class Roster {
     this.#partner = partner
     this.#store.keepPartner(partner)
   }
-}
-
-function knownServerOf({ peer, description }: DescribedMember): KnownServer {
-  const { entity, name, addresses, isTemporary } = description
-  return { entity, name, peer, addresses, isTemporary }
 }
 
 /** Those of the known servers that are none of the live ones. */
@@ -112,6 +129,11 @@ function absentOf(known: readonly KnownServer[], live: readonly KnownServer[]): 
 
 const hasLeft = ({ addresses }: KnownServer): boolean => addresses.length === 0
 
-/** A server that was set up anew has its old name, and one that was renamed its old entity ID. */
-const isSameServer = (listed: Description, known: KnownServer): boolean =>
-  listed.entity === known.entity || listed.name === known.name
+/**
+ * A server that was renamed has its old entity ID, and one that was set up anew its old name. But a
+ * name says nothing if several servers have run with it at the same time.
+ */
+function isSameServer(listed: Description, known: KnownServer): boolean {
+  if (listed.entity === known.entity) return true
+  return listed.name === known.name && known.isNameShared !== true
+}

@@ -2,8 +2,7 @@
  * The messages of other nodes that wait to be applied. Those of one member are applied in their
  * order, and do not hold up those of another.
  */
-import type { Work } from '../environment.ts'
-import type { EventSink } from '../event-queue.ts'
+import type { EventSink, Work } from '../event-queue.ts'
 import type { Member } from '../membership/member.ts'
 
 /**

@@ -13,7 +13,7 @@ import {
   type Stamp,
   type Version,
 } from '../../model/registers.ts'
-import type { Work } from '../environment.ts'
+import type { Work } from '../event-queue.ts'
 import type { Feed } from '../feed/feed.ts'
 import { LastingValues, type SyncRequest, type SyncResponse } from '../feed/messages.ts'
 import { deletionsMax, type Lasting } from './lasting.ts'

@@ -16,7 +16,8 @@ import {
   type Range,
   type Version,
 } from '../../model/registers.ts'
-import type { Cancel, Clock, Work } from '../environment.ts'
+import type { Cancel, Clock } from '../environment.ts'
+import type { Work } from '../event-queue.ts'
 import type { Feed } from '../feed/feed.ts'
 import { idOf, type Key } from '../feed/segment.ts'
 import type { KeptVersion, NodeStore } from '../storage/node-store.ts'

@@ -2,8 +2,7 @@
  * Takes the signed messages of other nodes, from gossip and from syncs. Their heads go to the
  * failure detector at once, and their updates to the replica in turn.
  */
-import type { Work } from '../environment.ts'
-import type { EventSink } from '../event-queue.ts'
+import type { EventSink, Work } from '../event-queue.ts'
 import type { Via } from '../feed/feed-copy.ts'
 import { Head, type Message } from '../feed/messages.ts'
 import type { Evidence, FailureDetector } from '../membership/liveness/failure-detector.ts'

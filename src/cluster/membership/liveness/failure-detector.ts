@@ -101,12 +101,12 @@ export class FailureDetector implements Surroundings {
   /** Whether the next heartbeat of a member without a connection should have arrived. */
   isLate({ health }: Member): boolean {
     if (health.isConnected) return false
-    return this.#uptime.advance() >= health.evidenceAt + this.timeoutsOf(health).askMs
+    return this.#uptime.now() >= health.evidenceAt + this.timeoutsOf(health).askMs
   }
 
   /** For how long no bytes have arrived on a link, without the stalls of this process. */
   silentMsOf(link: Link): number {
-    return this.#uptime.advance() - link.dataAt
+    return this.#uptime.now() - link.dataAt
   }
 
   // Inputs
@@ -216,7 +216,7 @@ export class FailureDetector implements Surroundings {
     health.syncedAt = this.#uptime.advance() - agoMs
 
     const waitsForIt = ({ status, path }: Health): boolean =>
-      status === 'suspect' && (path.kind === 'relayed' ? path.relay === health : false)
+      status === 'suspect' && path.kind === 'relayed' && path.relay === health
     if (this.others().some(waitsForIt)) this.#uptime.wakeBy(0)
   }
 
@@ -363,7 +363,6 @@ export class FailureDetector implements Surroundings {
     const onRing = isRound ? nextOnRing(this.#memberlist.self.peer, this.others()) : []
     const toPoll = new Set<string | undefined>()
     for (const member of this.#memberlist.others()) {
-      if (this.#memberlist.find(member.peer) !== member) continue
       this.#watchConnection(member, now, { isRound, isOnRing: onRing.includes(member.health) })
       if (!isLive(member)) continue
 

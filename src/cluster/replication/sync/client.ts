@@ -5,8 +5,8 @@
 import { inflateRawSync } from 'node:zlib'
 import { LampfieldError } from '../../../model/error.ts'
 import type { Version } from '../../../model/registers.ts'
-import { inSteps, type Clock } from '../../environment.ts'
-import type { EventSink } from '../../event-queue.ts'
+import type { Clock } from '../../environment.ts'
+import { finish, type EventSink } from '../../event-queue.ts'
 import { PassedOn, SyncRequest, SyncResponse } from '../../feed/messages.ts'
 import type { Dialler } from '../../membership/connectivity/dialler.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
@@ -114,7 +114,7 @@ export class SyncClient {
       const onNews = (version: Version | undefined): void => {
         hasLastingNews ||= !this.#isInLiveFeed(version)
       }
-      await inSteps(clock, learn(this.#parts.lasting, part, onNews))
+      await finish(this.#parts.events, learn(this.#parts.lasting, part, onNews))
     }
 
     if (hasLastingNews) this.#askOtherNeighbours(peer)

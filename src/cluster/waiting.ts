@@ -1,0 +1,86 @@
+/** Waits that a signal can cancel. */
+import { LampfieldError } from '../model/error.ts'
+import { every, onAbort, type Clock } from './environment.ts'
+
+/** Between two tests of a condition, since not everything has an event: a connection, for one. */
+export const testPauseMs = 250
+
+export type Truthy<Result> = Exclude<Result, false | null | undefined>
+
+export interface ConditionWait {
+  readonly clock: Clock
+  /** Calls the listener after each event of the node, until the signal is aborted. */
+  readonly listen: (listener: () => void, signal: AbortSignal) => void
+  /** That of the application. */
+  readonly signal: AbortSignal | undefined
+  /** Aborted when the node stops. */
+  readonly leaving: AbortSignal
+}
+
+export const aborted = (signal: AbortSignal | undefined): LampfieldError =>
+  new LampfieldError('aborted', 'the call was aborted', { cause: signal?.reason })
+
+export function throwIfAborted(signal: AbortSignal | undefined): void {
+  if (signal?.aborted === true) throw aborted(signal)
+}
+
+/** Resolves with the first result of a condition that is not false, null or undefined. */
+export function waitUntil<Result>(
+  condition: () => Result,
+  { clock, listen, signal, leaving }: ConditionWait,
+): Promise<Truthy<Result>> {
+  const settled = new AbortController()
+  return new Promise((resolve, reject) => {
+    const fail = (error: unknown): void => {
+      settled.abort()
+      reject(error)
+    }
+
+    const test = (): void => {
+      if (settled.signal.aborted) return
+      try {
+        const result = condition()
+        if (result === false || result === null || result === undefined) return
+        settled.abort()
+        resolve(result as Truthy<Result>)
+      } catch (error) {
+        fail(error)
+      }
+    }
+
+    // The events of one turn share a test.
+    let isTestQueued = false
+    const testSoon = (): void => {
+      if (isTestQueued) return
+      isTestQueued = true
+      queueMicrotask(() => {
+        isTestQueued = false
+        test()
+      })
+    }
+
+    listen(testSoon, settled.signal)
+    settled.signal.addEventListener('abort', every(clock, testPauseMs, test))
+    onAbort(signal, settled.signal, () => fail(aborted(signal)))
+    onAbort(leaving, settled.signal, () => {
+      fail(new LampfieldError('not-running', 'the node stopped before the condition held'))
+    })
+    test()
+  })
+}
+
+/** Waits for work of the application, which may never end, until one of the signals is aborted. */
+export async function unlessAborted(
+  signals: readonly (AbortSignal | undefined)[],
+  work: () => Promise<void>,
+): Promise<void> {
+  const settled = new AbortController()
+  try {
+    await new Promise<void>((resolve, reject) => {
+      for (const signal of signals) onAbort(signal, settled.signal, () => reject(aborted(signal)))
+      Promise.resolve(work()).then(resolve, reject)
+    })
+  } finally {
+    settled.abort()
+  }
+}
