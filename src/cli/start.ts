@@ -11,7 +11,7 @@ import { hostOf, portOf } from '../cluster/network/address.ts'
 import { pinoLog, systemClock, type Log, type LogLevel } from '../cluster/environment.ts'
 import { interfaceEntityId } from '../cluster/network/identity.ts'
 import { createNode, type Node } from '../cluster/node.ts'
-import { isStoreOf01 } from '../cluster/storage/storage-0.1.ts'
+import { isStoreOf01 } from '../cluster/storage/compat-0.1.ts'
 import { connectionsFact } from '../control/connections.ts'
 import type { ControlServer } from '../control/server.ts'
 import {

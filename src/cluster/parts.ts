@@ -1,4 +1,5 @@
 /** The parts of one run of a node. Each one is given those that stand above it in this file. */
+import { ClusterState } from '../model/cluster-state.ts'
 import type { EventSink } from './event-queue.ts'
 import { OwnFeed } from './feed/own-feed.ts'
 import { Diagnosis } from './membership/connectivity/diagnosis.ts'
@@ -16,11 +17,12 @@ import { Author } from './replication/author.ts'
 import { EntryLimit } from './replication/entry-limit.ts'
 import type { ReplicationEvent } from './replication/events.ts'
 import { Gossip } from './replication/gossip.ts'
-import { Lasting } from './replication/lasting.ts'
+import { LastingValues } from './replication/lasting/lasting-values.ts'
 import { Receiver } from './replication/receiver.ts'
 import { Replica } from './replication/replica.ts'
 import { SyncClient } from './replication/sync/client.ts'
 import { DigestExchange } from './replication/sync/compat-0.4.ts'
+import { LastingExchange } from './replication/sync/lasting-exchange.ts'
 import { SyncScheduler } from './replication/sync/scheduler.ts'
 import { SyncServer } from './replication/sync/server.ts'
 import type { NodeStore } from './storage/node-store.ts'
@@ -34,6 +36,7 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   const network: Network =
     settings.network?.() ?? new Libp2pNetwork({ ...settings, hasSecondPort: store.hasSecondPort })
   const own = new OwnFeed(settings.identity())
+  const incarnation = Math.max(clock.wallMs(), store.incarnation + 1)
 
   const memberlist = new Memberlist(own, clock, settings.heartbeatMs)
   const detector = new FailureDetector(memberlist, network, clock, events)
@@ -49,24 +52,48 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
     farTimeoutMs: Math.max(0, ...Object.values(store.far)),
   })
 
-  const channels = Array.from(settings.channels.values(), ({ channel }) => channel)
-  const lasting = new Lasting(channels, events, own, store, clock)
-  const replica = new Replica(memberlist, departures, lasting, events)
+  const states = new Map(
+    Array.from(settings.channels, ([name, { channel }]) => [
+      name,
+      new ClusterState(channel, events),
+    ]),
+  )
+  const lasting = new LastingValues({ states, memberlist, store, clock, events })
+  const replica = new Replica(states, memberlist, departures, lasting, events)
   const entryLimit = new EntryLimit(memberlist, settings.entriesMax)
   const receiver = new Receiver({ memberlist, detector, replica, entryLimit, network, events })
   const gossip = new Gossip({ memberlist, detector, receiver, network, clock, events })
-  const author = new Author(settings, own, replica, lasting, gossip, store)
+  const author = new Author({
+    settings,
+    own,
+    incarnation,
+    replica,
+    lasting,
+    entryLimit,
+    gossip,
+    store,
+  })
 
-  const digests = new DigestExchange(memberlist, lasting, events)
-  const bothSides = { memberlist, receiver, gossip, lasting, digests, clock, events }
-  const server = new SyncServer(bothSides)
-  const client = new SyncClient({ ...bothSides, detector, dialler, network })
+  const exchange = new LastingExchange(lasting, clock)
+  const digests = new DigestExchange({ memberlist, states, lasting, clock, events })
+  const bothSides = { memberlist, receiver, gossip, exchange, digests, clock, events }
+  const server = new SyncServer({ ...bothSides, states })
+  const client = new SyncClient({ ...bothSides, lasting, detector, dialler, network })
   const scheduler = new SyncScheduler({ memberlist, detector, client, clock })
 
   const { seeds } = dialler
-  const readiness = new Readiness({ memberlist, detector, seeds, client, scheduler, store, clock })
+  const readiness = new Readiness({
+    memberlist,
+    detector,
+    replica,
+    seeds,
+    client,
+    scheduler,
+    store,
+    clock,
+  })
 
-  const surroundings = { settings, clock, store, network }
+  const surroundings = { settings, clock, store, network, incarnation }
   const membership = { memberlist, detector, departures, roster, dialler, diagnosis }
   const replication = { lasting, replica, entryLimit, receiver, gossip, author }
   return { ...surroundings, ...membership, ...replication, server, client, scheduler, readiness }

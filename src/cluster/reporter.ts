@@ -3,7 +3,7 @@ import type { StateEvent } from '../model/cluster-state.ts'
 import { copyOf } from '../model/value.ts'
 import { alarmsOf } from './inspection/alarms.ts'
 import type { Inspected } from './inspection/inspected.ts'
-import { reasonOf, speakerOf, statusOf } from './inspection/members.ts'
+import { channelsOf, reasonOf, speakerOf, statusOf } from './inspection/members.ts'
 import { isDescribed, serverOf, type Member } from './membership/member.ts'
 import type { Alarm, MemberStatus, NodeEvents } from './views.ts'
 
@@ -72,6 +72,23 @@ export class Reporter {
       to,
       ...(reason !== undefined && { reason }),
     })
+  }
+
+  /** Warns if the data directory brings lasting values from a cluster with another name. */
+  reportMove(earlierCluster: string | undefined): void {
+    const { cluster, dataDirectory, log } = this.#node.settings
+    if (earlierCluster === undefined || earlierCluster === cluster) return
+
+    const channels = channelsOf(this.#node)
+    const values = channels.reduce((sum, { lastingValues = 0 }) => sum + lastingValues, 0)
+    const deletions = channels.reduce((sum, channel) => sum + (channel.deletions ?? 0), 0)
+    if (values + deletions === 0) return
+
+    log.warn(
+      `this node was in the cluster "${earlierCluster}", and brings its lasting values (${values}) and ` +
+        `deletions (${deletions}) to "${cluster}", where the later write of each key wins. To begin ` +
+        `empty, a node must start without its store in ${dataDirectory ?? 'the data directory'}`,
+    )
   }
 
   /** Call it once for each heartbeat. */

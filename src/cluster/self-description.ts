@@ -56,10 +56,11 @@ export class SelfDescription {
     const { channel, key } = descriptionKey
     this.#askForFacts()
     const description = this.#describe(run)
-    const [known, time = 0] = memberlist.self.feed.get(channel, key) ?? []
-    if (JSON.stringify(known) === JSON.stringify(description)) return
+    const known = memberlist.self.feed.get(channel, key)
+    if (JSON.stringify(known?.value) === JSON.stringify(description)) return
 
-    replica.setOwn(channel, key, [description, time + 1])
+    const time = (known?.time ?? 0) + 1
+    replica.setOwn(channel, key, { value: description, time, stamp: undefined })
     gossip.commitSoon()
   }
 

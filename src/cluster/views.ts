@@ -52,6 +52,10 @@ export interface MemberView {
 export interface ChannelView extends ChannelRole {
   /** Keys that have a cluster state. */
   readonly keys: number
+  /** Lasting values that this node holds. Absent if it holds neither these nor deletions. */
+  readonly lastingValues?: number
+  /** Deletions of lasting keys that this node remembers. */
+  readonly deletions?: number
   /** Entries that this node publishes. */
   readonly ownEntries: number
   /** Live members that publish and that subscribe to it, with this node. */

@@ -35,24 +35,18 @@ export interface Reducer<Value, Summary = Value> {
   compare?(a: Value, b: Value): number
 }
 
-/**
- * Whether an entry of a lasting key counts in place of another one. The value null, of a key that
- * was unset, is the smallest.
- */
+/** Whether a value of a lasting key wins against another one. */
 function isNewer<Value>(
   { compare }: Reducer<Value, any>,
-  a: Entry<Value | null>,
-  b: Entry<Value | null>,
+  a: Entry<Value>,
+  b: Entry<Value>,
 ): boolean {
   if (a.time !== b.time) return a.time > b.time
-  const order =
-    a.value === null || b.value === null
-      ? Number(b.value === null) - Number(a.value === null)
-      : compare?.(a.value, b.value)
-  if (order !== undefined && order !== 0) return order > 0
-  return a.entity === b.entity
-    ? JSON.stringify(a.value) > JSON.stringify(b.value)
-    : a.entity > b.entity
+
+  const order = compare?.(a.value, b.value) ?? 0
+  if (order !== 0) return order > 0
+  if (a.entity !== b.entity) return a.entity > b.entity
+  return JSON.stringify(a.value) > JSON.stringify(b.value)
 }
 
 export const newestOf = <Some extends Entry<any>>(

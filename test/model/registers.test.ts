@@ -1,24 +1,28 @@
 /** The merge of lasting values, against a model that forgets nothing. A failure names its seed. */
 import { entityIdOf, seededRandom } from 'lampfield/testing'
 import { expect, test } from 'vitest'
-import {
-  digitsOf,
-  fanOut,
-  Registers,
-  versionOf,
-  type Delta,
-  type Version,
-} from '../../src/model/registers.ts'
+import { fanOut, type Delta } from '../../src/model/buckets.ts'
+import { Registers } from '../../src/model/registers.ts'
+import { digitsOf, versionOf, writtenOf, type Dot, type Version } from '../../src/model/version.ts'
 
 const keys = ['a', 'b', 'c', 'd']
 type Write = readonly [key: string, version: Version]
 
+/** The value null makes a deletion. A write of an earlier release has no dot. */
+function written(key: string, entity: string, value: unknown, time: number, dot?: Dot): Version {
+  const stamp = dot && { ...dot, ttl: undefined, isBound: false }
+  return versionOf(key, entity, { value, time, stamp }, () => expect.unreachable())
+}
+
 /** What `to` lacks of `from`, as a sync finds it. */
 function deltaOf(from: Registers, to = new Registers()): Delta {
   const groups = Array.from({ length: fanOut }, (_, group) => group).filter(
-    (group) => from.groups[group] !== to.groups[group],
+    (group) => from.buckets.groupSums[group] !== to.buckets.groupSums[group],
   )
-  return from.delta(new Map(groups.map((group) => [group, to.bucketSums(group)])), from.mark)
+  return from.buckets.delta(
+    new Map(groups.map((group) => [group, to.buckets.bucketSums(group)])),
+    from.buckets.mark,
+  )
 }
 
 function merge(to: Registers, { versions, ranges }: Delta): Registers {
@@ -30,12 +34,14 @@ function merge(to: Registers, { versions, ranges }: Delta): Registers {
 const join = (...states: readonly Registers[]): Registers =>
   states.reduce((all, each) => merge(all, deltaOf(each, all)), new Registers())
 const textsOf = (versions: readonly Version[]): string[] =>
-  versions.map(({ time, value }) => `${time} ${String(value)}`).sort()
+  versions.map((version) => `${version.time} ${String(writtenOf(version).value)}`).sort()
 const valuesOf = (state: Registers): string[][] => keys.map((key) => textsOf(state.get(key)))
 const contentOf = (state: Registers): unknown => [
   valuesOf(state),
-  deltaOf(state).ranges.map(String).sort(),
-  state.sum,
+  deltaOf(state)
+    .ranges.map((range) => JSON.stringify(range))
+    .sort(),
+  state.buckets.sum,
 ]
 
 /**
@@ -45,7 +51,7 @@ const contentOf = (state: Registers): unknown => [
 function newestOf(heard: ReadonlySet<Write>, key: string): string[] {
   const all = [...heard].flatMap(([written, version]) => (written === key ? version : []))
   const last = all.filter(({ time }) => time === Math.max(...all.map((each) => each.time)))
-  const values = last.filter(({ value }) => value !== null)
+  const values = last.filter(({ kind }) => kind === 'value')
   return [...new Set(textsOf(values.length > 0 ? values : last))]
 }
 
@@ -81,11 +87,10 @@ function history(seed: number, { forgets = false, hasOldNodes = false } = {}) {
     if (action < 0.6) {
       const value = pick([null, null, 'x', 'y', `v${step}`])
       const time = Math.max(state.horizon + 1, Math.floor(step / 4 + 6 * random()))
-      const stamp =
-        hasOldNodes && random() < 0.3
-          ? []
-          : [replica.writer, value === null ? 0 : (replica.serial += 1)]
-      const version = versionOf(key, replica.entity, [value, time, ...stamp], () => ({ at: 0 }))
+      const isOld = hasOldNodes && random() < 0.3
+      if (!isOld && value !== null) replica.serial += 1
+      const dot = { writer: replica.writer, serial: value === null ? 0 : replica.serial }
+      const version = written(key, replica.entity, value, time, isOld ? undefined : dot)
       heard.add([key, version])
       before.push(version)
       state.add(key, version)
@@ -94,10 +99,11 @@ function history(seed: number, { forgets = false, hasOldNodes = false } = {}) {
       for (const write of other.heard) heard.add(write)
       for (const version of other.lost) lost.add(version)
     } else if (action < 0.93) replicas[index] = start(index + 1, step)
-    else if (forgets) merge(state, { versions: [], ranges: state.surplus(new Map(), pick([0, 1])) })
+    else if (forgets)
+      merge(state, { versions: [], ranges: [state.surplus(pick([0, 1])) ?? []].flat() })
     const held = keys.flatMap((name) => state.get(name))
     for (const version of before)
-      if (version.value !== null && !held.includes(version)) lost.add(version)
+      if (version.kind === 'value' && !held.includes(version)) lost.add(version)
   }
   return replicas
 }
@@ -153,17 +159,19 @@ test('invariants 12 and 13: with forgotten deletions it differs only by older wr
 
 test('a retired version comes with the one that replaced it, also if that happens between the two requests of a sync', () => {
   const write = (state: Registers, key: string, serial: number): boolean =>
-    state.add(
-      key,
-      versionOf(key, entityIdOf(1), ['x', serial, 'writer', serial], () => ({ at: 0 })),
-    )
+    state.add(key, written(key, entityIdOf(1), 'x', serial, { writer: 'writer', serial }))
   const from = new Registers()
   for (const [serial, key] of ['a', 'b'].entries()) write(from, key, serial + 1)
   const to = join(from)
   write(from, 'a', 3)
-  const { mark } = from
-  const groups = [...from.groups.keys()].filter((group) => from.groups[group] !== to.groups[group])
+  const { mark } = from.buckets
+  const groups = [...from.buckets.groupSums.keys()].filter(
+    (group) => from.buckets.groupSums[group] !== to.buckets.groupSums[group],
+  )
   write(from, 'b', 4)
-  merge(to, from.delta(new Map(groups.map((group) => [group, to.bucketSums(group)])), mark))
+  merge(
+    to,
+    from.buckets.delta(new Map(groups.map((group) => [group, to.buckets.bucketSums(group)])), mark),
+  )
   expect(contentOf(to)).toEqual(contentOf(from))
 })

@@ -1,17 +1,11 @@
 /** The feed of this node: it commits changes, compacts itself, and signs its heads. */
+import type { Written } from '../../model/version.ts'
 import type { Identity } from '../network/identity.ts'
-import { descriptionKey, Feed, readEntry } from './feed.ts'
+import { entryTupleOf, parseEntry } from './entry.ts'
+import { descriptionKey, Feed } from './feed.ts'
 import { Head, type Message } from './messages.ts'
 import { Budget, Outbox } from './outbox.ts'
-import {
-  chain,
-  emptyHash,
-  Segment,
-  withdrawn,
-  type Change,
-  type Key,
-  type Stored,
-} from './segment.ts'
+import { chain, emptyHash, Segment, withdrawn, type Change, type Key } from './segment.ts'
 
 /** What a head tells beside the state of the feed. */
 export type Presence = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
@@ -57,8 +51,8 @@ export class OwnFeed extends Feed {
     return this.#entryCounts.get(channel) ?? 0
   }
 
-  override get(channel: string, key: string): Stored | undefined {
-    return readEntry(this.#newestText(channel, key))
+  override get(channel: string, key: string): Written | undefined {
+    return parseEntry(this.#newestText(channel, key))
   }
 
   override *keys(): Generator<Key | undefined> {
@@ -70,7 +64,7 @@ export class OwnFeed extends Feed {
   }
 
   /** Sets an entry, or withdraws it. Other nodes see that after the next commit. */
-  set(channel: string, key: string, entry: Stored | undefined): void {
+  set(channel: string, key: string, entry: Written | undefined): void {
     const hadEntry = Boolean(this.#newestText(channel, key))
     const hasEntry = entry !== undefined
     if (hasEntry !== hadEntry && channel !== descriptionKey.channel) {
@@ -79,7 +73,7 @@ export class OwnFeed extends Feed {
       this.entryCount += added
     }
 
-    this.#outbox.add(channel, key, hasEntry ? JSON.stringify(entry) : withdrawn)
+    this.#outbox.add(channel, key, hasEntry ? JSON.stringify(entryTupleOf(entry)) : withdrawn)
   }
 
   /** Writes waiting changes, and returns the message that publishes them. */

@@ -6,11 +6,7 @@ import { hash as digest } from 'node:crypto'
 import * as decoding from 'lib0/decoding'
 import * as encoding from 'lib0/encoding'
 import * as Y from 'yjs'
-import type { Stamp } from '../../model/registers.ts'
 import { Withdrawals } from './compat-0.2.ts'
-
-/** A value, and the time when it was set. That of a lasting key has a stamp. */
-export type Stored = readonly [value: unknown, time: number, ...Stamp]
 
 export interface Key {
   readonly channel: string

@@ -5,7 +5,7 @@
 import type { EntityId } from '../../model/entity-id.ts'
 import { conflictsOf } from '../membership/election/conflicts.ts'
 import { missingPartnerOf } from '../membership/election/pair.ts'
-import { isDescribed, placeOf, type DescribedMember } from '../membership/member.ts'
+import { clockOffsetOf, isDescribed, placeOf, type DescribedMember } from '../membership/member.ts'
 import { hostOf } from '../network/address.ts'
 import { isPrivate } from '../network/admission.ts'
 import type { Alarm } from '../views.ts'
@@ -20,7 +20,7 @@ const rules: readonly ((node: Inspected) => Iterable<Alarm>)[] = [
   connectivityAlarms,
   missingPartners,
   openCluster,
-  diskFault,
+  diskFaults,
   fullServers,
   refusedValues,
   ignoredServers,
@@ -74,9 +74,12 @@ function* openCluster({ memberlist: { self }, settings }: Inspected): Generator<
   yield { kind: 'open', subject: host, entity: self.feed.entity, sentence }
 }
 
-function* diskFault({ memberlist: { self }, store }: Inspected): Generator<Alarm> {
-  if (store.fault === undefined) return
-  yield { kind: 'not-kept', subject: 'store', entity: self.feed.entity, sentence: store.fault }
+function* diskFaults({ memberlist: { self }, store }: Inspected): Generator<Alarm> {
+  const { entity } = self.feed
+  for (const subject of ['refusal', 'loss'] as const) {
+    const sentence = store[subject]
+    if (sentence !== undefined) yield { kind: 'not-kept', subject, entity, sentence }
+  }
 }
 
 function* fullServers({ memberlist, entryLimit, settings }: Inspected): Generator<Alarm> {
@@ -123,7 +126,7 @@ function* refusedValues({ memberlist, replica }: Inspected): Generator<Alarm> {
 
 function* differingClocks(node: Inspected): Generator<Alarm> {
   for (const member of liveServersOf(node)) {
-    const { clockOffsetMs } = member.sync
+    const clockOffsetMs = clockOffsetOf(member, node.settings.clock)
     if (Math.abs(clockOffsetMs) <= clockMaxMs) continue
 
     const difference = `${durationOf(clockOffsetMs)} ${clockOffsetMs > 0 ? 'ahead of' : 'behind'}`

@@ -9,6 +9,7 @@ import type { CheckedMember, CheckReport } from '../views.ts'
 import { alarmsOf } from './alarms.ts'
 import { sentenceOf, type Finding } from './findings.ts'
 import type { Inspected } from './inspected.ts'
+import { StateComparison } from './state-comparison.ts'
 
 /**
  * Two nodes differ while a change is on its way, and a connection can just be replaced. So a check
@@ -89,27 +90,44 @@ async function checkMember(
   signal?: AbortSignal,
 ): Promise<Checked> {
   const { entity, name } = member.description
-  for (let look = 1; ; look += 1) {
-    const { isFinal, ...outcome } = await lookAt(node, member)
-    if (isFinal || look === looks.count) return { entity, name, ...outcome }
-    await pause(node.settings.clock, looks.pauseMs, signal)
+  const over = new AbortController()
+  const states = new StateComparison(node.replica.states, over.signal)
+  try {
+    return { entity, name, ...(await lookRepeatedly(node, member, states, signal)) }
+  } finally {
+    over.abort()
   }
 }
 
-async function lookAt(
+async function lookRepeatedly(
   node: Inspected,
   member: Member,
-): Promise<Outcome & { readonly isFinal: boolean }> {
-  if (member.status === 'dead') return { ...unreachable({ kind: 'gone' }), isFinal: true }
-  if (isRelayed(member)) return { ...unreachable({ kind: 'relayed' }), isFinal: true }
+  states: StateComparison,
+  signal?: AbortSignal,
+): Promise<Outcome> {
+  // In a busy cluster the feeds are equal only at some moments. One such moment is enough.
+  let haveFeedsAgreed = false
 
-  try {
-    const findings = differences(node, await node.client.sync(member.peer))
-    const agrees = findings.length === 0
-    return { verdict: agrees ? 'agrees' : 'differs', findings, isFinal: agrees }
-  } catch (error) {
-    const outcome = unreachable({ kind: 'no-answer', error: messageOf(error) })
-    return { ...outcome, isFinal: member.isConnected }
+  for (let look = 1; ; look += 1) {
+    if (member.status === 'dead') return unreachable({ kind: 'gone' })
+    if (isRelayed(member)) return unreachable({ kind: 'relayed' })
+
+    const isLast = look === looks.count
+    try {
+      const inquiry = states.inquiry({ isLast })
+      const response = await node.client.sync(member.peer, { inquiry })
+      const ofStates = states.take(inquiry, response.shown ?? [])
+      const ofFeeds = differences(node, response)
+      haveFeedsAgreed ||= ofFeeds.length === 0
+
+      const findings = haveFeedsAgreed ? ofStates : [...ofFeeds, ...ofStates]
+      const isDecided = isLast || (haveFeedsAgreed && !states.differs)
+      if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
+    } catch (error) {
+      if (member.isConnected || isLast)
+        return unreachable({ kind: 'no-answer', error: messageOf(error) })
+    }
+    await pause(node.settings.clock, looks.pauseMs, signal)
   }
 }
 

@@ -1,14 +1,17 @@
 /** What each server publishes for a key, and why the key has its cluster state. */
-import { keyFaultOf, reducerOf } from '../../model/channel.ts'
-import { isHeld, type ClusterState } from '../../model/cluster-state.ts'
+import { isLasting, keyFaultOf, reducerOf } from '../../model/channel.ts'
+import type { ClusterState } from '../../model/cluster-state.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { isSome } from '../../model/reducer.ts'
-import type { Version } from '../../model/registers.ts'
 import { copyOf, refusalOf } from '../../model/value.ts'
+import { isWrittenAs, type Value } from '../../model/version.ts'
+import type { Feed } from '../feed/feed.ts'
 import type { DescribedMember } from '../membership/member.ts'
 import type { EntryView, Explanation } from '../views.ts'
 import type { Inspected } from './inspected.ts'
 import { speakerOf, statusOf } from './members.ts'
+
+type ExpiryView = Pick<EntryView, 'expiresAt'>
 
 export interface EntrySearch {
   readonly matches: (key: string) => boolean
@@ -21,51 +24,50 @@ export function* entriesOf(
   state: ClusterState,
   { matches, server }: EntrySearch,
 ): Generator<EntryView> {
+  const channel = state.channel.name
+  const servers = node.memberlist
+    .servers()
+    .filter((member) => (server === undefined ? member.feed.isActive : isNamed(member, server)))
+
   if (server === undefined) {
-    for (const [key, version] of state.retained()) {
-      if (matches(key)) yield* retainedEntry(node, key, version)
+    for (const key of state.keys()) {
+      if (matches(key)) yield* retainedEntry(node, servers, channel, key)
     }
   }
 
-  for (const member of node.memberlist.servers()) {
-    const isWanted = server === undefined ? member.feed.isActive : isNamed(member, server)
-    if (!isWanted) continue
-
+  for (const member of servers) {
     for (const found of member.feed.keys()) {
-      if (found?.channel !== state.channel.name || !matches(found.key)) continue
-      yield* publishedEntry(node, member, state, found.key)
+      if (found?.channel === channel && matches(found.key))
+        yield* publishedEntry(node, member, state, found.key)
     }
   }
 }
 
 export function explain(node: Inspected, state: ClusterState, key: string): Explanation {
-  const newest = state.newest(key)
-  const entries = node.memberlist
-    .servers()
-    .flatMap((member) => publishedEntry(node, member, state, key))
-  const isPublished = entries.some(
-    ({ entity, time }) => entity === newest?.entity && time === newest.time,
-  )
-  if (newest !== undefined && !isPublished) entries.push(...retainedEntry(node, key, newest))
+  const channel = state.channel.name
+  const servers = node.memberlist.servers()
+  const published = servers.flatMap((member) => publishedEntry(node, member, state, key))
+  const setBy = node.lasting.winnerOf(channel, key)?.entity
 
   return {
-    channel: state.channel.name,
+    channel,
     key,
     value: state.get(key),
-    entries,
+    entries: [...published, ...retainedEntry(node, servers, channel, key)],
     rule: ruleOf(node, state, key),
-    ...(newest !== undefined && { setBy: newest.entity }),
+    ...(setBy !== undefined && { setBy }),
     ...expiryOf(node, state, key),
   }
 }
 
-/** When the value of a key expires, if it does. */
-export function expiryOf(
-  node: Inspected,
-  state: ClusterState,
-  key: string,
-): Pick<EntryView, 'expiresAt'> {
-  return endOf(node, state.newest(key))
+/** When the value of a key expires, if this node knows that it does. */
+export function expiryOf(node: Inspected, state: ClusterState, key: string): ExpiryView {
+  const channel = state.channel.name
+  if (isLasting(state.channel, key)) return lastingExpiry(node, node.lasting.valueOf(channel, key))
+
+  const [first, ...others] = state.publishersOf(key)
+  const isOnlyOwn = first === node.memberlist.self.feed && others.length === 0
+  return isOnlyOwn ? ownExpiry(node, channel, key) : {}
 }
 
 /** The keys whose value one of these entities has set, and that no live feed has. */
@@ -74,23 +76,26 @@ export function keysOnlyOf(
   state: ClusterState,
   entities: readonly EntityId[],
 ): string[] {
+  const channel = state.channel.name
   const live = node.memberlist.live()
   const isReported = (key: string): boolean =>
-    live.some(({ feed }) => (feed.get(state.channel.name, key)?.[0] ?? null) !== null)
-  return [...state.keys()].filter(
-    (key) => entities.includes(state.newest(key)?.entity ?? '') && !isReported(key),
-  )
+    live.some(({ feed }) => (feed.get(channel, key)?.value ?? null) !== null)
+
+  return [...state.keys()].filter((key) => {
+    const author = node.lasting.valueOf(channel, key)?.entity
+    return author !== undefined && entities.includes(author) && !isReported(key)
+  })
 }
 
 function ruleOf(node: Inspected, state: ClusterState, key: string): string {
-  const used = state.entries(key)
-  if (!isSome(used)) return 'No live server reports it.'
-
-  const author = state.newest(key)?.entity
-  if (author !== undefined) {
-    const name = nameOf(node, author)
+  const winner = node.lasting.valueOf(state.channel.name, key)
+  if (winner !== undefined) {
+    const name = nameOf(node, winner.entity)
     return `${name} set it last. That counts until it is changed, also when the server has ended.`
   }
+
+  const used = isLasting(state.channel, key) ? [] : state.entries(key)
+  if (!isSome(used)) return 'No live server reports it.'
 
   const reducer = reducerOf(state.channel, key)
   return reducer.explain?.(used) ?? `The reducer "${reducer.name}" combines ${used.length} entries.`
@@ -99,60 +104,62 @@ function ruleOf(node: Inspected, state: ClusterState, key: string): string {
 function publishedEntry(
   node: Inspected,
   member: DescribedMember,
-  state: ClusterState,
+  { channel }: ClusterState,
   key: string,
 ): EntryView[] {
   const { feed, description } = member
-  const { channel } = state
-  const newest = state.newest(key)
-  const [value, time] = feed.get(channel.name, key) ?? []
-  if (time === undefined || refusalOf(channel, value) !== undefined) return []
+  const entry = feed.get(channel.name, key)
+  if (entry === undefined || refusalOf(channel, entry.value) !== undefined) return []
   if (keyFaultOf(channel, key) !== undefined) return []
 
-  const counted =
-    newest?.value !== null &&
-    (feed.isActive || (newest?.entity === feed.entity && newest.time === time))
-  const end = newest !== undefined && isHeld(feed, channel.name, key, newest) && endOf(node, newest)
-  const status = statusOf(member, node.memberlist)
-  return [
-    {
-      key,
-      entity: feed.entity,
-      name: description.name,
-      value: copyOf(value),
-      time,
-      status,
-      counted,
-      ...end,
-    },
-  ]
+  const view = {
+    key,
+    entity: feed.entity,
+    name: description.name,
+    value: copyOf(entry.value),
+    time: entry.time,
+    status: statusOf(member, node.memberlist),
+  }
+  if (!isLasting(channel, key)) {
+    const expiry = member === node.memberlist.self ? ownExpiry(node, channel.name, key) : {}
+    return [{ ...view, counted: feed.isActive, ...expiry }]
+  }
+
+  const winner = node.lasting.valueOf(channel.name, key)
+  const isWinner = winner !== undefined && hasVersion(feed, channel.name, key, winner)
+  return [{ ...view, counted: isWinner, ...(isWinner && lastingExpiry(node, winner)) }]
 }
 
-/** A value that has outlived its server. */
-function retainedEntry(node: Inspected, key: string, version: Version): EntryView[] {
-  const { entity, value, time } = version
-  if (value === null) return []
+/** The value of a lasting key, if none of these servers has it in its feed. */
+function retainedEntry(
+  node: Inspected,
+  servers: readonly DescribedMember[],
+  channel: string,
+  key: string,
+): EntryView[] {
+  const winner = node.lasting.valueOf(channel, key)
+  if (winner === undefined || servers.some(({ feed }) => hasVersion(feed, channel, key, winner)))
+    return []
 
+  const { entity, value, time } = winner
   const speaker = speakerOf(node.memberlist, entity)
   const status = speaker === undefined ? 'dead' : statusOf(speaker, node.memberlist)
-  const name = nameOf(node, entity)
-  return [
-    {
-      key,
-      entity,
-      name,
-      value: copyOf(value),
-      time,
-      status,
-      counted: true,
-      ...endOf(node, version),
-    },
-  ]
+  const view = { key, entity, name: nameOf(node, entity), value: copyOf(value), time, status }
+  return [{ ...view, counted: true, ...lastingExpiry(node, winner) }]
 }
 
-function endOf({ lasting }: Inspected, version: Version | undefined): Pick<EntryView, 'expiresAt'> {
-  if (version?.end === undefined || version.value === null) return {}
-  return { expiresAt: lasting.wallMsOf(version.end) }
+const hasVersion = (feed: Feed, channel: string, key: string, version: Value): boolean =>
+  feed.entity === version.entity && isWrittenAs(version, feed.get(channel, key))
+
+function lastingExpiry({ lasting }: Inspected, value: Value | undefined): ExpiryView {
+  return value?.expiry === undefined
+    ? {}
+    : { expiresAt: lasting.expiryClock.wallMsOf(value.expiry) }
+}
+
+function ownExpiry({ author }: Inspected, channel: string, key: string): ExpiryView {
+  const expiresAt = author.expiresAt({ channel, key })
+  return expiresAt === undefined ? {} : { expiresAt }
 }
 
 const nameOf = ({ memberlist }: Inspected, entity: EntityId): string =>

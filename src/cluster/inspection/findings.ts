@@ -13,6 +13,14 @@ export type Finding =
   | { readonly kind: 'behind-here'; readonly server: string; readonly updates: number }
   | { readonly kind: 'unknown-servers'; readonly count: number }
   | { readonly kind: 'lasting-values'; readonly channel: string }
+  /** The cluster state of a key differs. A value is undefined where the key has none. */
+  | {
+      readonly kind: 'shows'
+      readonly channel: string
+      readonly key: string
+      readonly here: string | undefined
+      readonly there: string | undefined
+    }
 
 /** "It" is the other server. */
 export function sentenceOf(finding: Finding): string {
@@ -37,5 +45,12 @@ export function sentenceOf(finding: Finding): string {
       return `it counts the states of servers that this node does not hear (${finding.count})`
     case 'lasting-values':
       return `it has other lasting values in ${finding.channel} than this node`
+    case 'shows': {
+      const { channel, key, here, there } = finding
+      return `it shows ${quoted(there)} for ${quoted(key)} in ${channel}, and this node ${quoted(here)}`
+    }
   }
 }
+
+const quoted = (text: string | undefined): string =>
+  text === undefined ? 'nothing' : JSON.stringify(text)

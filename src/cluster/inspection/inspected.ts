@@ -4,8 +4,9 @@ import type { FailureDetector } from '../membership/liveness/failure-detector.ts
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Roster } from '../membership/roster.ts'
 import type { Settings } from '../options.ts'
+import type { Author } from '../replication/author.ts'
 import type { EntryLimit } from '../replication/entry-limit.ts'
-import type { Lasting } from '../replication/lasting.ts'
+import type { LastingValues } from '../replication/lasting/lasting-values.ts'
 import type { Replica } from '../replication/replica.ts'
 import type { SyncClient } from '../replication/sync/client.ts'
 import type { NodeStore } from '../storage/node-store.ts'
@@ -17,10 +18,11 @@ export interface Inspected {
   readonly diagnosis: Pick<Diagnosis, 'stalled' | 'isolation'>
   readonly roster: Pick<Roster, 'missing'>
   readonly replica: Pick<Replica, 'states'>
-  readonly lasting: Lasting
+  readonly lasting: Pick<LastingValues, 'winnerOf' | 'valueOf' | 'registers' | 'expiryClock'>
+  readonly author: Pick<Author, 'expiresAt'>
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean }
-  readonly store: Pick<NodeStore, 'fault'>
+  readonly store: Pick<NodeStore, 'refusal' | 'loss'>
   /** A check and a measurement ask the neighbours with ordinary syncs. */
   readonly client: Pick<SyncClient, 'sync'>
 }

@@ -1,5 +1,6 @@
 /** Members and channels, as listings show them. */
 import type { EntityId } from '../../model/entity-id.ts'
+import type { Registers } from '../../model/registers.ts'
 import { leaderOf } from '../membership/election/leader.ts'
 import type { Standing } from '../membership/liveness/health.ts'
 import { isStandby, type DescribedMember, type Member } from '../membership/member.ts'
@@ -45,7 +46,7 @@ export function leaderViewOf(
   return leader === undefined ? undefined : viewOf(node, leader, alarmsOf(node))
 }
 
-export function channelsOf({ settings, memberlist, replica }: Inspected): ChannelView[] {
+export function channelsOf({ settings, memberlist, replica, lasting }: Inspected): ChannelView[] {
   const roles = memberlist.live().flatMap(({ description }) => description?.channels ?? [])
 
   return [...settings.channels].map(([channel, { publish, subscribe }]) => ({
@@ -53,10 +54,20 @@ export function channelsOf({ settings, memberlist, replica }: Inspected): Channe
     publish,
     subscribe,
     keys: subscribe ? (replica.states.get(channel)?.size ?? 0) : 0,
+    ...lastingCountsOf(lasting.registers.get(channel)),
     ownEntries: memberlist.self.feed.entryCountOf(channel),
     publishers: roles.filter((role) => role.channel === channel && role.publish).length,
     subscribers: roles.filter((role) => role.channel === channel && role.subscribe).length,
   }))
+}
+
+function lastingCountsOf(
+  registers: Registers | undefined,
+): Pick<ChannelView, 'lastingValues' | 'deletions'> {
+  if (registers === undefined || registers.buckets.keyCount === 0) return {}
+
+  const deletions = registers.deletionCount
+  return { lastingValues: registers.buckets.keyCount - deletions, deletions }
 }
 
 /** The run whose status is that of an entity, or of one server of a pair. */

@@ -1,272 +1,286 @@
 /**
- * The entries of this node: it gives them their time and stamp, publishes them, keeps them on disk,
- * and withdraws them when they end.
+ * The entries of this node. The author gives them their time and stamp, publishes them, keeps them
+ * on disk, and withdraws them when their lifetime is over.
  */
-import { hash } from 'node:crypto'
 import { isLasting, type AnyChannel } from '../../model/channel.ts'
-import { isHeld } from '../../model/cluster-state.ts'
-import { digitsOf, stampOf, versionOf, type End, type Stamp } from '../../model/registers.ts'
-import type { Clock } from '../environment.ts'
-import { Expiries, remainingMs, type Lifetime } from './expiry.ts'
-import { idOf, type Key, type Stored } from '../feed/segment.ts'
+import type { Stamp, Written } from '../../model/version.ts'
 import type { Work } from '../event-queue.ts'
 import type { OwnFeed } from '../feed/own-feed.ts'
-import type { Lasting } from './lasting.ts'
-import type { Replica } from './replica.ts'
+import { idOf, type Key } from '../feed/segment.ts'
+import type { Settings } from '../options.ts'
+import {
+  reportedElsewhere,
+  type KeptEnd,
+  type KeptEntry,
+  type NodeStore,
+} from '../storage/node-store.ts'
+import type { EntryLimit } from './entry-limit.ts'
 import type { Gossip } from './gossip.ts'
-import type { Expiry, KeptEntry, NodeStore } from '../storage/node-store.ts'
+import { withExpiryTime } from './lasting/compat-0.5.ts'
+import type { LastingValues } from './lasting/lasting-values.ts'
+import { Stamper } from './lasting/stamper.ts'
+import { Lifetimes, type Lifetime } from './lifetimes.ts'
+import type { Replica } from './replica.ts'
+
+/** A deletion stays in the own feed for so long, which brings it to the live nodes. */
+const deletionMs = 60_000
 
 export interface WriteOptions extends Lifetime {
   readonly kept?: boolean | undefined
   readonly time?: number | undefined
 }
 
-/**
- * A deletion stays in the own feed for so long, which brings it to the live nodes. Later the
- * registers alone have it.
- */
-const deletionMs = 60_000
+export interface AuthorParts {
+  readonly settings: Pick<Settings, 'name' | 'clock' | 'channels'>
+  readonly own: OwnFeed
+  readonly incarnation: number
+  readonly replica: Replica
+  readonly lasting: LastingValues
+  readonly entryLimit: EntryLimit
+  readonly gossip: Pick<Gossip, 'commitSoon'>
+  readonly store: Pick<NodeStore, 'takeEntries' | 'keepEntry'>
+}
 
 export class Author {
-  readonly #lasting: Lasting
-  readonly #clock: Clock
-  readonly #expiries: Expiries
-  /** The last serial number in each channel. */
-  readonly #serials = new Map<string, number>()
-  /** The own deletions, the oldest first. */
-  #deletions: { readonly at: number; readonly keys: readonly Key[] }[] = []
-  /** The writers of this run, by what they are derived from. */
-  readonly #writers = new Map<string, string>()
-  #incarnation = 0
+  readonly #parts: AuthorParts
+  readonly #stamper: Stamper
+  readonly #lifetimes: Lifetimes
+  /** Lasting keys that have lost their value or got a bound one, until `tidy` looks at them. */
+  readonly #unsettled = new Map<string, Key>()
+  /** When each own deletion in the feed was first seen by `tidy`. */
+  readonly #deletions = new Map<string, Key & { readonly since: number }>()
   #isStopped = false
 
-  constructor(
-    readonly settings: {
-      readonly name: string
-      readonly clock: Clock
-      readonly channels: ReadonlyMap<
-        string,
-        { readonly channel: AnyChannel; readonly publish: boolean }
-      >
-    },
-    readonly own: OwnFeed,
-    readonly replica: Replica,
-    lasting: Lasting,
-    readonly gossip: Gossip,
-    readonly store: NodeStore,
-  ) {
-    ;[this.#lasting, this.#clock, this.#expiries] = [
-      lasting,
-      settings.clock,
-      new Expiries(settings.clock),
-    ]
+  constructor(parts: AuthorParts) {
+    const { own, settings, incarnation } = parts
+    this.#parts = parts
+    this.#stamper = new Stamper(own, settings.name, incarnation)
+    this.#lifetimes = new Lifetimes(settings.clock, (key) => this.#onLifetimeOver(key))
+  }
+
+  /** The value of the own entry, unless it is a deletion or has expired. */
+  get(channel: AnyChannel, key: string): unknown {
+    const { own, lasting } = this.#parts
+    const entry = own.get(channel.name, key)
+    if (!isLasting(channel, key)) return entry?.value
+
+    const hasExpired =
+      entry?.stamp?.ttl !== undefined && lasting.valueOf(channel.name, key) === undefined
+    return hasExpired ? undefined : (entry?.value ?? undefined)
+  }
+
+  /** When the own entry of a key that is not lasting expires. */
+  expiresAt(key: Key): number | undefined {
+    return this.#lifetimes.expiresAt(key)
   }
 
   /** Publishes the entries of the last run again, with their times and stamps. */
-  restore(incarnation: number): void {
-    this.#incarnation = incarnation
-    const { channels } = this.settings
-    for (const kept of this.store.takeEntries(
-      (channel) => channels.get(channel)?.publish === true,
-    )) {
-      const [{ channel }, { key, entry, expiry }] = [channels.get(kept.channel)!, kept]
-      const ttlMs = expiry && remainingMs(expiry, this.#clock)
-      if (isLasting(channel, key)) this.#restoreLasting(channel, kept)
-      else if (ttlMs === 0) this.#remove(channel, key)
-      else this.#write(channel, key, entry, { ttlMs })
+  restore(): void {
+    const { settings, store } = this.#parts
+    for (const { channel, publish } of settings.channels.values()) {
+      // The entries of other channels stay on disk.
+      for (const kept of publish ? store.takeEntries(channel.name) : []) {
+        if (isLasting(channel, kept.key)) this.#restoreLasting(channel, kept)
+        else this.#restorePlain(channel, kept)
+      }
     }
-  }
-
-  #restoreLasting(channel: AnyChannel, { key, entry, expiry }: KeptEntry): void {
-    // A value with a signal must not pass for expired: other nodes still show it, and need the
-    // deletion.
-    const endMs = expiry?.ttlMs === 0 ? undefined : expiry?.endMs
-    const endOf = (ttlMs: number): End =>
-      this.#lasting.endOnDisk(endMs ?? this.#clock.wallMs() + ttlMs, ttlMs)
-    this.#write(channel, key, entry, {}, endOf)
-    if (expiry === undefined || !this.#isNewest(channel, key)) return
-    if (expiry.ttlMs === 0) return this.#end(channel, key)
-    if (entry.length > 2) return
-    // Release 0.4 kept the lifetime only beside the entry.
-    const stamped: Stored = [entry[0], entry[1], ...this.#stamp(channel, expiry.ttlMs, false)]
-    this.#write(channel, key, stamped, {}, endOf)
-    this.store.keepEntry(channel, key, stamped, expiry).catch(ignore)
   }
 
   stop(): void {
     this.#isStopped = true
-    this.#expiries.close()
+    this.#lifetimes.stop()
   }
 
-  /** Resolves when the entry is on disk, if it belongs there. */
+  /**
+   * Throws `limit-reached` if the key would be one too many. Returns the write to the disk, if the
+   * entry belongs there.
+   */
   set(
     channel: AnyChannel,
     key: string,
     value: unknown,
     options: WriteOptions,
-    expiry?: Expiry,
-  ): Promise<void> | undefined {
-    const { kept = true, time = this.#nextTime(channel, key), ttlMs = 0, signal } = options
+  ): Promise<unknown> | undefined {
+    const { settings, lasting, store } = this.#parts
+    this.#demandRoom(channel, key)
+
+    const { kept = true, time = this.#nextTime(channel, key), ttlMs, signal } = options
     const isLastingKey = isLasting(channel, key)
-    const entry: Stored = isLastingKey
-      ? [value, time, ...this.#stamp(channel, ttlMs, signal !== undefined)]
-      : [value, time]
-    // Listeners can write the key again, so the disk comes first.
-    const written = this.store.keeps(channel, key)
-      ? this.store.keepEntry(channel, key, kept ? entry : undefined, expiry)
-      : undefined
-    this.#write(channel, key, entry, isLastingKey ? { signal } : options)
+    if (isLastingKey && ttlMs !== undefined) lasting.checkClocks()
+    const stamp = isLastingKey ? this.#stamp(channel, options) : undefined
+    const entry = { value, time, stamp }
+
+    let end: KeptEnd | undefined
+    if (signal !== undefined) end = { kind: 'with-run' }
+    else if (ttlMs !== undefined)
+      end = { kind: 'expires', expiresAt: settings.clock.wallMs() + ttlMs, ttlMs }
+    const written = store.keepEntry(channel, key, kept ? entry : undefined, end)
+
+    // A lasting value carries its time to live, and every node ends it.
+    this.#lifetimes.set({ channel: channel.name, key }, isLastingKey ? { signal } : options)
+    this.#publish(channel, key, entry)
     return written
   }
 
-  /** The value of the own entry, unless it is a deletion or has expired. */
-  get(channel: AnyChannel, key: string): unknown {
-    const [value, , , , ttlMs = 0] = this.own.get(channel.name, key) ?? []
-    if (!isLasting(channel, key)) return value
-    return ttlMs > 0 && this.replica.states.get(channel.name)!.get(key) === undefined
-      ? undefined
-      : (value ?? undefined)
-  }
-
   /**
-   * Withdraws the own entry, or deletes a lasting key on all nodes. Returns whether there was a
-   * value.
+   * Withdraws the own entry, or deletes a lasting key on all nodes. Resolves with whether it was
+   * set.
    */
-  async withdraw(channel: AnyChannel, key: string, time?: number): Promise<boolean> {
-    const isLastingKey = isLasting(channel, key)
-    if (
-      (isLastingKey
-        ? this.replica.states.get(channel.name)!.get(key)
-        : this.own.get(channel.name, key)) === undefined
-    )
-      return false
-    const entry: Stored | undefined = isLastingKey
-      ? [null, time ?? this.#nextTime(channel, key), this.#writerId, 0]
-      : undefined
-    const written = this.store.keepEntry(channel, key, entry)
-    this.#write(channel, key, entry)
-    await written
+  async withdraw(channel: AnyChannel, key: string): Promise<boolean> {
+    const { own, replica } = this.#parts
+    if (isLasting(channel, key)) {
+      if (replica.states.get(channel.name)?.get(key) === undefined) return false
+      await this.#delete(channel, key, this.#nextTime(channel, key))
+    } else {
+      if (own.get(channel.name, key) === undefined) return false
+      await this.#replace(channel, key, undefined)
+    }
     return true
   }
 
+  onUnsettled({ channel, key }: Key): void {
+    this.#unsettled.set(idOf({ channel, key }), { channel, key })
+  }
+
   /**
-   * Withdraws the own entries of lasting keys that have no value any more, and deletes what was
-   * bound to an earlier run. Call it now and then.
+   * Deletes the values that were bound to an earlier run, and takes the entries of deleted keys out
+   * of the own feed. Call it now and then.
    */
   *tidy(): Work {
-    const [{ touched }, now] = [this.#lasting, this.#clock.now()]
-    const [keys, deleted]: [Key[], Key[]] = [[...touched.values()], []]
-    const old = this.#deletions
-      .filter(({ at }) => now >= at + deletionMs)
-      .flatMap((each) => each.keys)
-    this.#deletions = [
-      ...this.#deletions.filter(({ at }) => now < at + deletionMs),
-      { at: now, keys: deleted },
-    ]
-    touched.clear()
-    for (const [index, { channel: name, key }] of [...keys, ...old].entries()) {
+    const now = this.#parts.settings.clock.now()
+    const oldDeletions = [...this.#deletions.values()].filter(
+      ({ since }) => now >= since + deletionMs,
+    )
+    const keys = [...this.#unsettled.values(), ...oldDeletions]
+    this.#unsettled.clear()
+
+    for (const key of keys) {
       if (this.#isStopped) return
-      const state = this.replica.states.get(name)!
-      const { channel } = state
-      const { isBound = false, writer = '' } = state.newest(key) ?? {}
-      const isOrphan =
-        isBound &&
-        writer.startsWith(this.#serverId) &&
-        ![...this.#writers.values()].includes(writer)
-      if (isOrphan && this.settings.channels.get(name)!.publish) this.#end(channel, key)
-      if (state.get(key) !== undefined || !isLasting(channel, key)) continue
-      const [value] = this.own.get(name, key) ?? []
-      if (value === null && index < keys.length && this.#isNewest(channel, key))
-        deleted.push({ channel: name, key })
-      else if (value !== undefined) this.#remove(channel, key)
+      const open = this.#parts.settings.channels.get(key.channel)
+      if (open?.publish === true && isLasting(open.channel, key.key))
+        this.#tidyKey(open.channel, key.key, now)
       yield
     }
   }
 
+  #tidyKey(channel: AnyChannel, key: string, now: number): void {
+    const { own, lasting } = this.#parts
+    const where = { channel: channel.name, key }
+    const id = idOf(where)
+    const since = this.#deletions.get(id)?.since ?? now
+    this.#deletions.delete(id)
+
+    const winner = lasting.winnerOf(channel.name, key)
+    if (winner?.kind === 'value') {
+      if (winner.isBound && this.#stamper.isEarlierRun(winner.writer)) this.#endValue(channel, key)
+      // A value that a wall clock hides can be shown again, so its entry stays.
+      return
+    }
+
+    const entry = own.get(channel.name, key)
+    if (entry === undefined) return
+    const isNews = entry.value === null && lasting.isOwnNewest(where) && now < since + deletionMs
+    if (isNews) this.#deletions.set(id, { ...where, since })
+    else this.#replace(channel, key, undefined)?.catch(reportedElsewhere)
+  }
+
+  #restorePlain(channel: AnyChannel, { key, entry, end }: KeptEntry): void {
+    const { settings, store } = this.#parts
+    let ttlMs: number | undefined
+    if (end?.kind === 'with-run') ttlMs = 0
+    if (end?.kind === 'expires')
+      ttlMs = Math.min(end.ttlMs, end.expiresAt - settings.clock.wallMs())
+
+    if (ttlMs !== undefined && ttlMs <= 0) {
+      store.keepEntry(channel, key, undefined)?.catch(reportedElsewhere)
+      return
+    }
+    this.#lifetimes.set({ channel: channel.name, key }, { ttlMs })
+    this.#publish(channel, key, entry)
+  }
+
+  #restoreLasting(channel: AnyChannel, { key, entry, end }: KeptEntry): void {
+    const { lasting, store } = this.#parts
+    this.#publish(channel, key, withExpiryTime(entry, end), { isLoose: true })
+    if (end === undefined || !lasting.isOwnNewest({ channel: channel.name, key })) return
+    if (end.kind === 'with-run') return this.#endValue(channel, key)
+    if (entry.stamp !== undefined) return
+
+    // Release 0.4 kept the time to live only beside the entry.
+    const ttl = { ms: end.ttlMs, expiresAt: end.expiresAt }
+    const stamped = {
+      ...entry,
+      stamp: { ...this.#stamper.nextDot(channel.name), ttl, isBound: false },
+    }
+    store.keepEntry(channel, key, stamped, end)?.catch(reportedElsewhere)
+    this.#publish(channel, key, stamped, { isLoose: true })
+  }
+
+  #demandRoom(channel: AnyChannel, key: string): void {
+    const { own, lasting, entryLimit } = this.#parts
+    if (entryLimit.isFarFromFull || own.get(channel.name, key) !== undefined) return
+    entryLimit.demandRoom(key, {
+      isNewToCluster: lasting.winnerOf(channel.name, key) === undefined,
+    })
+  }
+
   /** Now, and later than all known entries of the key. */
   #nextTime(channel: AnyChannel, key: string): number {
-    return Math.max(this.#clock.wallMs(), this.replica.newestTime(channel.name, key) + 1)
+    const { settings, replica } = this.#parts
+    return Math.max(settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)
   }
 
-  #stamp({ name }: AnyChannel, ttlMs: number, isBound: boolean): Stamp {
-    const [writer, serial] = [this.#writerId, (this.#serials.get(name) ?? 0) + 1]
-    this.#serials.set(name, serial)
-    return stampOf({ writer, serial, ttlMs, isBound })
+  #stamp(channel: AnyChannel, { ttlMs, signal }: Lifetime): Stamp {
+    const { expiryClock } = this.#parts.lasting
+    const ttl =
+      ttlMs === undefined ? undefined : { ms: ttlMs, expiresAt: expiryClock.expiresAtFor(ttlMs) }
+    return { ...this.#stamper.nextDot(channel.name), ttl, isBound: signal !== undefined }
   }
 
-  /** The same in each run of this server, and another one on the other server of a pair. */
-  get #serverId(): string {
-    return digitsOf(this.own.entity) + hash('sha1', this.settings.name, 'base64url').slice(0, 3)
+  #onLifetimeOver(where: Key): void {
+    const { settings, lasting } = this.#parts
+    const channel = settings.channels.get(where.channel)?.channel
+    if (channel === undefined) return
+
+    if (!isLasting(channel, where.key))
+      this.#replace(channel, where.key, undefined)?.catch(reportedElsewhere)
+    else if (lasting.isOwnNewest(where)) this.#endValue(channel, where.key)
   }
 
-  /**
-   * No dot is given twice: not by a restored disk, and not by a machine that has noticed its return
-   * to a snapshot.
-   */
-  get #writerId(): string {
-    const { peer, entity, continuedAfter } = this.own
-    const of = `${peer} ${entity} ${this.#incarnation} ${continuedAfter}`
-    if (!this.#writers.has(of))
-      this.#writers.set(of, this.#serverId + hash('sha1', of, 'base64url').slice(0, 8))
-    return this.#writers.get(of)!
+  /** The deletion has the next time after the value, so it defeats no later write. */
+  #endValue(channel: AnyChannel, key: string): void {
+    const winner = this.#parts.lasting.winnerOf(channel.name, key)
+    if (winner?.kind === 'value')
+      this.#delete(channel, key, winner.time + 1)?.catch(reportedElsewhere)
   }
 
-  #isNewest({ name }: AnyChannel, key: string): boolean {
-    const { registers } = this.replica.states.get(name)!
-    return registers.get(key).some((version) => isHeld(this.own, name, key, version))
+  #delete(channel: AnyChannel, key: string, time: number): Promise<unknown> | undefined {
+    const stamp = { ...this.#stamper.deletionDot(), ttl: undefined, isBound: false }
+    this.#deletions.delete(idOf({ channel: channel.name, key }))
+    return this.#replace(channel, key, { value: null, time, stamp })
   }
 
-  /** Publishes an entry, or withdraws it with undefined. */
-  #write(
+  /** Puts an entry without a lifetime, or none, in place of the own one. */
+  #replace(
     channel: AnyChannel,
     key: string,
-    entry: Stored | undefined,
-    lifetime?: Lifetime,
-    endOf?: (ttlMs: number) => End,
+    entry: Written | undefined,
+  ): Promise<unknown> | undefined {
+    const written = this.#parts.store.keepEntry(channel, key, entry)
+    this.#lifetimes.set({ channel: channel.name, key }, {})
+    this.#publish(channel, key, entry)
+    return written
+  }
+
+  #publish(
+    channel: AnyChannel,
+    key: string,
+    entry: Written | undefined,
+    age = { isLoose: false },
   ): void {
-    const [{ name }, lasting] = [channel, this.#lasting]
-    this.#expiries.watch(
-      name,
-      key,
-      lifetime,
-      () => (!isLasting(channel, key) || this.#isNewest(channel, key)) && this.#end(channel, key),
-    )
-    if (!isLasting(channel, key)) return this.#publish(name, key, entry)
-    if (entry !== undefined) {
-      const version = versionOf(
-        key,
-        this.own.entity,
-        entry,
-        endOf ?? ((ttlMs) => lasting.endIn(ttlMs, ttlMs, false)),
-      )
-      // A loser is withdrawn if the key has no value.
-      if (!lasting.add(name, key, version))
-        lasting.touched.set(idOf({ channel: name, key }), { channel: name, key })
-    }
-    this.#publish(name, key, entry)
-    lasting.keep(name, key)
-  }
-
-  /** The deletion of a lasting value has the next time after it, so it defeats no later write. */
-  #end(channel: AnyChannel, key: string): void {
-    this.withdraw(
-      channel,
-      key,
-      (this.replica.states.get(channel.name)!.newest(key)?.time ?? 0) + 1,
-    ).catch(ignore)
-  }
-
-  /** Takes an entry out of the own feed and off the disk. A lasting key keeps its state. */
-  #remove(channel: AnyChannel, key: string): void {
-    this.store.keepEntry(channel, key, undefined).catch(ignore)
-    if (this.own.get(channel.name, key) !== undefined) this.#write(channel, key, undefined)
-  }
-
-  #publish(channel: string, key: string, entry: Stored | undefined): void {
-    this.replica.setOwn(channel, key, entry)
-    this.gossip.commitSoon()
+    const { replica, lasting, gossip } = this.#parts
+    replica.setOwn(channel.name, key, entry)
+    if (isLasting(channel, key)) lasting.mergeOwn({ channel: channel.name, key }, age)
+    gossip.commitSoon()
   }
 }
-
-/** The node reports the trouble with its disk, and tries again. */
-const ignore = (): void => {}

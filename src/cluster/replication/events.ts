@@ -1,7 +1,14 @@
-/** What the parts of this folder tell the engine. */
+/** What the parts of this folder tell the engine and each other. */
 import type { StateEvent } from '../../model/cluster-state.ts'
+import type { Via } from '../feed/feed-copy.ts'
 import type { MembershipEvent } from '../membership/events.ts'
+import type { Evidence } from '../membership/liveness/failure-detector.ts'
 import type { Member } from '../membership/member.ts'
+
+/** How a message arrived. */
+export interface Delivery extends Evidence {
+  readonly via: Via
+}
 
 export type ReplicationEvent =
   | StateEvent
@@ -10,6 +17,10 @@ export type ReplicationEvent =
   | { readonly type: 'return-sync-wanted'; readonly peer: string }
   /** A member has published the digest of its live members. */
   | { readonly type: 'view-heard'; readonly member: Member; readonly view: number }
+  /** A lasting key has lost its value, or has got one that is bound to a run. */
+  | { readonly type: 'lasting-key-unsettled'; readonly channel: string; readonly key: string }
+  /** The clock of a neighbour has been set. */
+  | { readonly type: 'clock-moved' }
   /** A member has a new description. */
   | { readonly type: 'described'; readonly member: Member }
   /** The reducer has begun to use the feed of this member. */

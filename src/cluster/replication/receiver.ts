@@ -3,21 +3,15 @@
  * failure detector at once, and their updates to the replica in turn.
  */
 import type { EventSink, Work } from '../event-queue.ts'
-import type { Via } from '../feed/feed-copy.ts'
 import { Head, type Message } from '../feed/messages.ts'
 import type { Evidence, FailureDetector } from '../membership/liveness/failure-detector.ts'
 import type { OtherMember } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
 import type { EntryLimit } from './entry-limit.ts'
-import type { ReplicationEvent } from './events.ts'
+import type { Delivery, ReplicationEvent } from './events.ts'
 import { Inbox } from './inbox.ts'
 import type { Replica } from './replica.ts'
-
-/** How a message arrived. */
-export interface Delivery extends Evidence {
-  readonly via: Via
-}
 
 export interface ReceiverParts {
   readonly memberlist: Memberlist
@@ -97,7 +91,8 @@ export class Receiver {
     return own.identity.verify(message.peer, Head.encode(message), message.signature)
   }
 
-  *#apply(member: OtherMember, message: Message, { from, via }: Delivery): Work {
+  *#apply(member: OtherMember, message: Message, delivery: Delivery): Work {
+    const { from, via } = delivery
     const { memberlist, replica, entryLimit, events } = this.#parts
     // Its successor can have replaced the member while the message waited.
     if (memberlist.find(member.peer) !== member) return
@@ -114,7 +109,7 @@ export class Receiver {
     if (isTooLarge !== member.feed.isIgnored) replica.setIgnored(member, isTooLarge)
     if (isTooLarge) return
 
-    yield* replica.apply(member, message, via)
+    yield* replica.apply(member, message, delivery)
     if (member.feed.isComplete || this.#inbox.hasMore(member)) return
 
     // After a sync only the author is sure to have more. Without a connection with it, its next

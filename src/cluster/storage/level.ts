@@ -8,7 +8,7 @@ import { LampfieldError } from '../../model/error.ts'
  */
 export async function openLevel<Value>(
   directory: string,
-  valueEncoding: 'json' | 'buffer',
+  valueEncoding: 'utf8' | 'buffer',
 ): Promise<ClassicLevel<string, Value>> {
   // In a program that was built as one file, the class is only in the default export.
   const { default: classicLevel } = await import('classic-level').catch((cause: Error) => {

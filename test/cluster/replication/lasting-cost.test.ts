@@ -7,7 +7,7 @@ import { runInNewContext } from 'node:vm'
 import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
-import { deletionsMax } from '../../../src/cluster/replication/lasting.ts'
+import { deletionsMax } from '../../../src/cluster/replication/lasting/lasting-values.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'

@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
-import { openLevelStorage } from '../../../src/cluster/storage/storage.ts'
+import { openLevelStorage } from '../../../src/cluster/storage/level-storage.ts'
 import { has } from '../../machine.ts'
 import { pass } from '../../wait.ts'
 

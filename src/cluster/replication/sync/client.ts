@@ -4,7 +4,6 @@
  */
 import { inflateRawSync } from 'node:zlib'
 import { LampfieldError } from '../../../model/error.ts'
-import type { Version } from '../../../model/registers.ts'
 import type { Clock } from '../../environment.ts'
 import { finish, type EventSink } from '../../event-queue.ts'
 import { PassedOn, SyncRequest, SyncResponse } from '../../feed/messages.ts'
@@ -15,17 +14,25 @@ import type { Memberlist } from '../../membership/memberlist.ts'
 import { partMaxBytes, type Network } from '../../network/network.ts'
 import type { ReplicationEvent } from '../events.ts'
 import type { Gossip } from '../gossip.ts'
-import { bucketsFor, learn, sumsOf } from '../lasting-sync.ts'
-import type { Lasting } from '../lasting.ts'
+import { clockJitterMs } from '../lasting/expiry-clock.ts'
+import type { LastingValues } from '../lasting/lasting-values.ts'
 import type { Receiver } from '../receiver.ts'
 import { knownHeartbeatOf } from './compat-0.2.ts'
 import type { DigestExchange } from './compat-0.4.ts'
+import type { LastingExchange, News } from './lasting-exchange.ts'
+import type { Inquiry } from './state-inquiry.ts'
 
 /** A `return` sync follows a request of the peer, and causes no further one. */
 export type Purpose = 'fetch' | 'return'
 
-/** Smaller differences of clocks change with each measurement. */
-const clockJitterMs = 2000
+export interface SyncOptions {
+  /** Default `fetch`. */
+  readonly purpose?: Purpose
+  readonly inquiry?: Inquiry
+}
+
+/** What differs between the requests of this node. */
+type Questions = Pick<SyncRequest, 'buckets' | 'isReturn' | 'inquiry'>
 
 export interface ClientParts {
   readonly memberlist: Memberlist
@@ -33,7 +40,8 @@ export interface ClientParts {
   readonly dialler: Pick<Dialler, 'onSynced'>
   readonly receiver: Receiver
   readonly gossip: Pick<Gossip, 'signHead' | 'commitSoon'>
-  readonly lasting: Lasting
+  readonly lasting: Pick<LastingValues, 'beginComparison' | 'endComparison'>
+  readonly exchange: LastingExchange
   readonly digests: DigestExchange
   readonly network: Pick<Network, 'request'>
   readonly clock: Clock
@@ -54,17 +62,22 @@ export class SyncClient {
   }
 
   /** Fetches all that a peer has and this node lacks. Resolves with the header of its response. */
-  async sync(peer: string, purpose: Purpose = 'fetch'): Promise<SyncResponse> {
-    const { memberlist, detector, dialler, receiver, lasting, clock } = this.#parts
+  async sync(peer: string, { purpose, inquiry }: SyncOptions = {}): Promise<SyncResponse> {
+    const { memberlist, detector, dialler, receiver, lasting, exchange, clock, events } =
+      this.#parts
     const beganAt = clock.now()
-    const header = await this.#exchange(peer, purpose, [])
+    const isReturn = purpose === 'return'
 
-    const { groups = [] } = header
-    if (groups.length > 0) {
+    let header: SyncResponse
+    try {
+      header = await this.#ask(peer, { buckets: [], isReturn, inquiry })
       // Most lasting values are in the feeds that have just arrived.
-      await receiver.applied()
-      const buckets = bucketsFor(lasting, groups)
-      if (buckets.length > 0) await this.#exchange(peer, purpose, buckets)
+      if (header.differs === true) await receiver.applied()
+
+      const buckets = exchange.compareGroups(header.groups ?? [])
+      if (buckets.length > 0) await this.#ask(peer, { buckets, isReturn, inquiry: undefined })
+    } finally {
+      await finish(events, lasting.endComparison(peer))
     }
 
     this.#firstSyncAt ??= clock.now()
@@ -81,19 +94,15 @@ export class SyncClient {
   }
 
   /** One request. Its response is a header, then lasting values, and then the messages of feeds. */
-  async #exchange(
-    peer: string,
-    purpose: Purpose,
-    buckets: SyncRequest['buckets'],
-  ): Promise<SyncResponse> {
-    const { memberlist, network, clock } = this.#parts
+  async #ask(peer: string, questions: Questions): Promise<SyncResponse> {
+    const { memberlist, exchange, network, clock, events } = this.#parts
     const member = memberlist.find(peer)
     const askedAt = clock.now()
-    const request = { ...this.#request(member, askedAt), buckets, isReturn: purpose === 'return' }
+    const request = { ...this.#request(member, askedAt), ...questions }
 
     let header: SyncResponse | undefined
     let lastingPartsLeft = 0
-    let hasLastingNews = false
+    const news: News[] = []
     const updates: Uint8Array[] = []
 
     for await (const sent of network.request(peer, SyncRequest.encode(request))) {
@@ -111,19 +120,16 @@ export class SyncClient {
         continue
       }
       lastingPartsLeft -= 1
-      const onNews = (version: Version | undefined): void => {
-        hasLastingNews ||= !this.#isInLiveFeed(version)
-      }
-      await finish(this.#parts.events, learn(this.#parts.lasting, part, onNews))
+      await finish(events, exchange.merge(part, news))
     }
 
-    if (hasLastingNews) this.#askOtherNeighbours(peer)
+    if (news.some((each) => !this.#isInLiveFeed(each))) this.#askOtherNeighbours(peer)
     if (header === undefined) throw new LampfieldError('peer-unreachable', 'its response is empty')
     return header
   }
 
-  #request(asked: OtherMember | undefined, now: number): Omit<SyncRequest, 'buckets' | 'isReturn'> {
-    const { memberlist, gossip, lasting, digests } = this.#parts
+  #request(asked: OtherMember | undefined, now: number): Omit<SyncRequest, keyof Questions> {
+    const { memberlist, gossip, exchange, digests } = this.#parts
     const own = memberlist.self.feed
     const others = memberlist.others()
 
@@ -135,17 +141,18 @@ export class SyncClient {
     return {
       heartbeat: gossip.signHead(),
       versions: [{ peer: own.peer, length: own.length }, ...copies],
-      lasting: digests.digestsFor(asked),
+      lasting: asked === undefined ? [] : digests.askWith(asked),
       // At the first sync the pings have not decided yet, and a link can have little bandwidth.
       deflate: asked?.health.link?.isNear === false,
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),
-      sums: sumsOf(lasting),
+      sums: exchange.sums(),
     }
   }
 
   #takeHeader(member: OtherMember, header: SyncResponse, askedAt: number): void {
-    const { memberlist, detector, digests } = this.#parts
+    const { memberlist, detector, lasting, digests } = this.#parts
+    if (header.differs === true) lasting.beginComparison(member.peer)
     this.#measure(member, header, askedAt)
     if (header.groups !== undefined) digests.noteLaterRelease(member)
     this.#noticeRollback(header)
@@ -157,15 +164,20 @@ export class SyncClient {
   }
 
   #measure({ sync }: Member, { wallMs }: SyncResponse, askedAt: number): void {
-    const { clock } = this.#parts
+    const { clock, events } = this.#parts
     const roundTripMs = clock.now() - askedAt
     sync.roundTripMs = Math.round(100 * roundTripMs) / 100
     if (wallMs === undefined) return
 
     // A queue can have delayed the request or the response alone.
-    const offsetMs = wallMs + roundTripMs / 2 - clock.wallMs()
-    const hasMoved = Math.abs(offsetMs - sync.clockOffsetMs) > clockJitterMs + roundTripMs / 2
-    if (hasMoved) sync.clockOffsetMs = offsetMs
+    const errorMs = clockJitterMs + roundTripMs / 2
+    const measuredMs = wallMs + roundTripMs / 2 - clock.now()
+    const ownMs = clock.wallMs() - clock.now()
+    sync.wallBaseMs ??= ownMs
+    if (Math.abs(measuredMs - sync.wallBaseMs) <= errorMs) return
+
+    sync.wallBaseMs = Math.abs(measuredMs - ownMs) <= errorMs ? ownMs : measuredMs
+    events.emit({ type: 'clock-moved' })
   }
 
   /**
@@ -202,8 +214,10 @@ export class SyncClient {
   }
 
   /** Whether a live member has written a version in its present run, so that gossip spreads it. */
-  #isInLiveFeed(version: Version | undefined): boolean {
-    if (version === undefined) return false
+  #isInLiveFeed(news: News): boolean {
+    if (news.kind === 'range') return false
+
+    const { version } = news
     return this.#parts.memberlist.all().some(({ status, description }) => {
       if (status !== 'alive' || description?.entity !== version.entity) return false
       return version.time >= description.incarnation

@@ -4,9 +4,10 @@
  */
 import type { Cancel, Clock } from '../../environment.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
-import type { Member } from '../../membership/member.ts'
+import { clockOffsetOf, type Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import { limits } from '../../network/limits.ts'
+import { clockJitterMs } from '../lasting/expiry-clock.ts'
 import type { Purpose, SyncClient } from './client.ts'
 
 /** Regular syncs compare lasting values and clocks, and measure the round trip. */
@@ -82,7 +83,14 @@ export class SyncScheduler {
   /** Call it once for each heartbeat. */
   tick(): void {
     this.#tickCount += 1
-    if (this.#tickCount % heartbeatsPerSync === 0) this.request()
+    if (this.#tickCount % heartbeatsPerSync !== 0) return
+    this.request()
+
+    // A wrong clock delays expiries, so this node must soon learn when it has been set.
+    const { memberlist, clock } = this.#parts
+    for (const member of memberlist.neighbours()) {
+      if (Math.abs(clockOffsetOf(member, clock)) > clockJitterMs) this.request(member.peer)
+    }
   }
 
   #nextNeighbour(): string | undefined {
@@ -138,7 +146,7 @@ export class SyncScheduler {
 
   async #run(peer: string, purpose: Purpose): Promise<void> {
     // A peer that does not respond is dead, or its next heartbeat leads to another sync.
-    await this.#parts.client.sync(peer, purpose).catch(() => {})
+    await this.#parts.client.sync(peer, { purpose }).catch(() => {})
     this.#running.delete(peer)
     this.#beginNext()
   }

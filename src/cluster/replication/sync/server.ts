@@ -1,5 +1,6 @@
 /** The responding side of a sync: a header, then lasting values, then the missing updates. */
 import { deflateRawSync } from 'node:zlib'
+import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
 import { PassedOn, SyncRequest, SyncResponse } from '../../feed/messages.ts'
@@ -8,16 +9,17 @@ import type { OtherMember } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import type { ReplicationEvent } from '../events.ts'
 import type { Gossip } from '../gossip.ts'
-import { groupsFor, partsFor, type LastingAnswer } from '../lasting-sync.ts'
-import type { Lasting } from '../lasting.ts'
 import type { Receiver } from '../receiver.ts'
 import type { DigestExchange } from './compat-0.4.ts'
+import type { LastingAnswer, LastingExchange } from './lasting-exchange.ts'
+import { answerInquiry } from './state-inquiry.ts'
 
 export interface ServerParts {
   readonly memberlist: Memberlist
   readonly receiver: Pick<Receiver, 'receiveHead'>
   readonly gossip: Pick<Gossip, 'signHead'>
-  readonly lasting: Lasting
+  readonly states: ReadonlyMap<string, ClusterState>
+  readonly exchange: LastingExchange
   readonly digests: DigestExchange
   readonly clock: Clock
   readonly events: EventSink<ReplicationEvent>
@@ -43,18 +45,18 @@ export class SyncServer {
 
   /** The first request has a checksum for each channel, and a second one also those of buckets. */
   #compareLasting(asker: OtherMember, request: SyncRequest): LastingAnswer {
-    const { lasting, digests, events } = this.#parts
+    const { exchange, digests, events } = this.#parts
     const { sums, buckets = [], isReturn } = request
     if (sums === undefined) return digests.answer(asker, request)
     digests.noteLaterRelease(asker)
 
-    const groups = groupsFor(lasting, sums)
+    const groups = exchange.compareSums(sums)
     const differs = groups.length > 0
     const isSecond = buckets.length > 0
     if (isSecond && differs && isReturn !== true) {
       events.emit({ type: 'return-sync-wanted', peer: asker.peer })
     }
-    return { differs, groups: isSecond ? [] : groups, parts: partsFor(lasting, buckets) }
+    return { differs, groups: isSecond ? [] : groups, parts: exchange.partsFor(buckets) }
   }
 
   *#response(
@@ -73,7 +75,7 @@ export class SyncServer {
   }
 
   #header(asker: OtherMember, request: SyncRequest, lasting: LastingAnswer): SyncResponse {
-    const { memberlist, clock } = this.#parts
+    const { memberlist, states, clock } = this.#parts
     const feeds = memberlist.all().map(({ feed }) => feed)
     const hasLeft = (peer: string): boolean => memberlist.find(peer)?.status === 'left'
     return {
@@ -85,6 +87,7 @@ export class SyncServer {
       differs: lasting.differs,
       left: [...doubtedIn(request)].filter(hasLeft),
       groups: lasting.groups,
+      shown: request.inquiry && answerInquiry(states, request.inquiry),
     }
   }
 

@@ -3,7 +3,10 @@ import { existsSync } from 'node:fs'
 import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { deviceStates } from '../../model/device-state.ts'
+import { unusable } from './errors.ts'
+import { format, openLevelStorage } from './level-storage.ts'
 import { openLevel } from './level.ts'
+import type { Storage } from './storage.ts'
 
 /** Version 0.1 counted its writes in this file, which no other version has. */
 const writesFile = 'ACKNOWLEDGED'
@@ -15,21 +18,48 @@ const countsPerMs = 2048
 /** Whether version 0.1 wrote the store in this directory. */
 export const isStoreOf01 = (directory: string): boolean => existsSync(join(directory, writesFile))
 
+/** Opens a store of today beside one of release 0.1, which stays as it is. */
+export async function openBesideStoreOf01(directory: string): Promise<Storage> {
+  const storage = await openLevelStorage(`${directory}-${format}`)
+  try {
+    await copyValues(directory, storage)
+    return storage
+  } catch (error) {
+    await storage.close()
+    throw unusable(directory, error)
+  }
+}
+
+/** Copies the values once, and again when the server went back to release 0.1 meanwhile. */
+async function copyValues(directory: string, storage: Storage): Promise<void> {
+  const saved = await storage.read()
+  const writes = await writesOf01(directory)
+  if (saved.get('writes of 0.1') === writes) return
+
+  const values = await readStoreOf01(directory)
+  values.set('writes of 0.1', writes)
+  const earlierStates = [...saved.keys()].filter((name) => name.startsWith('entry/device_state/'))
+  const names = new Set([...earlierStates, ...values.keys()])
+  // What is written in one turn reaches the disk as a whole or not at all.
+  await Promise.all(Array.from(names, (name) => storage.write(name, values.get(name))))
+}
+
 /** Changes with each write of version 0.1. */
-export const writesOf01 = (directory: string): Promise<string> =>
+const writesOf01 = (directory: string): Promise<string> =>
   readFile(join(directory, writesFile), 'latin1')
 
 /**
  * Reads the entity ID, the incarnation and the `Custom:` states as today's store has them. LevelDB
  * rewrites a store that it opens, so it gets a copy.
  */
-export async function readStoreOf01(directory: string): Promise<Map<string, unknown>> {
+async function readStoreOf01(directory: string): Promise<Map<string, unknown>> {
   const copy = `${directory}-copy`
   await rm(copy, { recursive: true, force: true })
   await mkdir(copy, { mode: 0o700 })
   try {
     for (const file of await readdir(directory)) {
-      const [from, to] = [join(directory, file), join(copy, file)]
+      const from = join(directory, file)
+      const to = join(copy, file)
       // Both have the same lock, so that a node of version 0.1 that still runs is noticed.
       if (file === 'LOCK') await link(from, to).catch(() => copyFile(from, to))
       else await copyFile(from, to)

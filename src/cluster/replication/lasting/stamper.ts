@@ -1,0 +1,51 @@
+/** Gives each lasting write of this node a dot that no other write has. */
+import { hash } from 'node:crypto'
+import { digitsOf, type Dot } from '../../../model/version.ts'
+import type { OwnFeed } from '../../feed/own-feed.ts'
+
+export class Stamper {
+  readonly #own: OwnFeed
+  readonly #name: string
+  readonly #incarnation: number
+  /** The last serial number in each channel. */
+  readonly #serials = new Map<string, number>()
+  /** The writers of this run, by what they are derived from. */
+  readonly #writers = new Map<string, string>()
+
+  constructor(own: OwnFeed, name: string, incarnation: number) {
+    this.#own = own
+    this.#name = name
+    this.#incarnation = incarnation
+  }
+
+  nextDot(channel: string): Dot {
+    const serial = (this.#serials.get(channel) ?? 0) + 1
+    this.#serials.set(channel, serial)
+    return { writer: this.#writer(), serial }
+  }
+
+  /** Deletions are retired by their time, so they need no serial numbers. */
+  deletionDot(): Dot {
+    return { writer: this.#writer(), serial: 0 }
+  }
+
+  /** Whether an earlier run of this server was this writer. */
+  isEarlierRun(writer: string): boolean {
+    return writer.startsWith(this.#serverId()) && ![...this.#writers.values()].includes(writer)
+  }
+
+  /** It is the same in each run of this server, and another one on the other server of a pair. */
+  #serverId(): string {
+    return digitsOf(this.#own.entity) + hash('sha1', this.#name, 'base64url').slice(0, 3)
+  }
+
+  /** A restored disk gets a new writer, and so does a machine that notices its rollback. */
+  #writer(): string {
+    const { peer, entity, continuedAfter } = this.#own
+    const origin = `${peer} ${entity} ${this.#incarnation} ${continuedAfter}`
+    const writer =
+      this.#writers.get(origin) ?? this.#serverId() + hash('sha1', origin, 'base64url').slice(0, 8)
+    this.#writers.set(origin, writer)
+    return writer
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * The lasting values in a sync. A request has one checksum for each channel, and the response those
+ * of the groups where it differs. A second request has the checksums of the buckets in the groups
+ * that differ, and gets the content of the buckets that differ.
+ */
+import { fanOut } from '../../../model/buckets.ts'
+import type { Range } from '../../../model/retired.ts'
+import {
+  versionOf,
+  writtenOf,
+  type Expiry,
+  type Ttl,
+  type Version,
+} from '../../../model/version.ts'
+import type { Clock } from '../../environment.ts'
+import type { Work } from '../../event-queue.ts'
+import { rangeTupleOf, readRange, readStamp, stampTupleOf } from '../../feed/entry.ts'
+import {
+  LastingItems,
+  type LastingItem,
+  type SyncRequest,
+  type SyncResponse,
+} from '../../feed/messages.ts'
+import { expiresAtOf } from '../lasting/compat-0.5.ts'
+import type { LastingValues } from '../lasting/lasting-values.ts'
+
+type Sums = NonNullable<SyncRequest['sums']>
+type Groups = NonNullable<SyncResponse['groups']>
+type Buckets = NonNullable<SyncRequest['buckets']>
+
+/** With the largest values a part has 1.2 MB. */
+const keysPerPart = 100
+
+/** The parts of a response. Each is encoded when it is sent. */
+export interface Parts extends Iterable<Uint8Array> {
+  readonly count: number
+}
+
+/** The share of lasting values in a response. */
+export interface LastingAnswer {
+  readonly differs: boolean
+  readonly groups: SyncResponse['groups']
+  readonly parts: Parts
+}
+
+/** A version in a response. Releases up to 0.4 send and read only the first three fields. */
+interface Sent {
+  readonly entity: unknown
+  readonly value: unknown
+  readonly time: unknown
+  readonly stamp: unknown
+  /** The time until the ceiling. If that is loose, the time until the value is hidden. */
+  readonly end: readonly [remainingMs: unknown, isLoose: unknown] | undefined
+}
+
+/** What a part has brought that this node lacked. */
+export type News =
+  | { readonly kind: 'version'; readonly version: Version }
+  | { readonly kind: 'range' }
+
+export class LastingExchange {
+  readonly #lasting: LastingValues
+  readonly #clock: Clock
+
+  constructor(lasting: LastingValues, clock: Clock) {
+    this.#lasting = lasting
+    this.#clock = clock
+  }
+
+  sums(): Sums {
+    const all = [...this.#lasting.registers].map(([channel, { buckets }]) => ({
+      channel,
+      sum: buckets.sum,
+    }))
+    return all.filter(({ sum }) => sum !== 0)
+  }
+
+  /** The groups of the channels in which another node has other sums. */
+  compareSums(theirs: Sums): Groups {
+    for (const { channel } of theirs) this.#lasting.open(channel)
+
+    return [...this.#lasting.registers].flatMap(([channel, { buckets }]) => {
+      const theirSum = theirs.find((each) => each.channel === channel)?.sum ?? 0
+      return buckets.sum === theirSum
+        ? []
+        : { channel, mark: buckets.mark, sums: [...buckets.groupSums] }
+    })
+  }
+
+  /** The buckets of the groups in which another node has other sums. */
+  compareGroups(theirs: Groups): Buckets {
+    return theirs.flatMap(({ channel, mark, sums }) => {
+      const buckets = this.#lasting.open(channel)?.buckets
+      if (buckets === undefined) return []
+
+      const groups = sums
+        .slice(0, fanOut)
+        .flatMap((sum, group) =>
+          buckets.groupSums[group] === sum ? [] : { group, sums: buckets.bucketSums(group) },
+        )
+      return groups.length === 0 ? [] : { channel, mark, groups }
+    })
+  }
+
+  /** What a node with these buckets may lack. */
+  partsFor(theirs: Buckets): Parts {
+    const lists = theirs.flatMap(({ channel, mark, groups }) => {
+      const sums = new Map(groups.map((each) => [each.group, each.sums]))
+      const delta = this.#lasting.registers.get(channel)?.buckets.delta(sums, mark)
+      if (delta === undefined) return []
+
+      const versionParts = inParts(delta.versions, ([key, versions]) =>
+        versions.map((version) => ({ channel, key, entry: JSON.stringify(this.#sent(version)) })),
+      )
+      return [versionParts, inParts(delta.ranges, (range) => [rangeItem(channel, range)])]
+    })
+
+    return {
+      count: lists.reduce((sum, { count }) => sum + count, 0),
+      *[Symbol.iterator]() {
+        for (const list of lists) yield* list
+      },
+    }
+  }
+
+  /** Returns the work that merges a part, and adds to `news`. Throws if the part is malformed. */
+  merge(part: Uint8Array, news: News[]): Work {
+    const items = LastingItems.decode(part).map((item) => ({
+      ...item,
+      json: JSON.parse(item.entry) as unknown,
+    }))
+    return this.#mergeItems(items, news)
+  }
+
+  *#mergeItems(items: readonly (LastingItem & { readonly json: unknown })[], news: News[]): Work {
+    for (const { channel, key, json } of items) {
+      const range = readRange(json)
+      if (range !== undefined) {
+        if (yield* this.#lasting.retire(channel, range)) news.push({ kind: 'range' })
+        continue
+      }
+
+      const version = this.#received(key, json ?? {})
+      if (version === undefined) continue
+      if (this.#lasting.merge({ channel, key }, version)) news.push({ kind: 'version', version })
+      yield
+    }
+  }
+
+  #sent(version: Version): Sent {
+    const { value, time, stamp } = writtenOf(version)
+    const expiry = version.kind === 'value' ? version.expiry : undefined
+    const sent = { entity: version.entity, value, time, stamp: stampTupleOf(stamp), end: undefined }
+    if (expiry === undefined) return sent
+
+    const endAt = expiry.isLoose ? this.#lasting.expiryClock.hiddenAt(expiry) : expiry.ceilingAt
+    return { ...sent, end: [Math.max(0, Math.ceil(endAt - this.#clock.now())), expiry.isLoose] }
+  }
+
+  /** Another node wrote it, so it can be anything. */
+  #received(key: string, { entity, value, time, stamp, end }: Partial<Sent>): Version | undefined {
+    if (typeof entity !== 'string' || value === undefined) return undefined
+    if (typeof time !== 'number' || !Number.isFinite(time)) return undefined
+
+    const expiryOf = (ttl: Ttl): Expiry => {
+      const remainingMs = Math.max(0, Math.min(ttl.ms, Number(end?.[0]) || 0))
+      const isLoose = end?.[1] === true
+      return {
+        ttlMs: ttl.ms,
+        expiresAt: expiresAtOf(ttl, time, this.#clock.wallMs() + remainingMs),
+        ceilingAt: this.#clock.now() + (isLoose ? ttl.ms : remainingMs),
+        isLoose,
+      }
+    }
+    return versionOf(key, entity, { value, time, stamp: readStamp(stamp) }, expiryOf)
+  }
+}
+
+export function inParts<Item>(all: readonly Item[], itemsOf: (each: Item) => LastingItem[]): Parts {
+  return {
+    count: Math.ceil(all.length / keysPerPart),
+    *[Symbol.iterator]() {
+      for (let first = 0; first < all.length; first += keysPerPart) {
+        yield LastingItems.encode(all.slice(first, first + keysPerPart).flatMap(itemsOf))
+      }
+    },
+  }
+}
+
+function rangeItem(channel: string, range: Range): LastingItem {
+  return { channel, key: '', entry: JSON.stringify(rangeTupleOf(range)) }
+}

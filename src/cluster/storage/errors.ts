@@ -1,0 +1,52 @@
+/**
+ * What LevelDB and the file system report, as errors with a remedy. Only their messages tell it.
+ */
+import { LampfieldError } from '../../model/error.ts'
+
+/** abstract-level wraps the reason in "database failed to open". */
+function reasonOf(error: unknown): NodeJS.ErrnoException {
+  let reason = error as Error
+  while (reason.cause instanceof Error) reason = reason.cause
+  return reason
+}
+
+export const isDiskFull = (error: unknown): boolean =>
+  /no space left|quota exceeded/i.test(reasonOf(error).message)
+
+/** The error for a store that cannot be opened or read. */
+export function unusable(directory: string, cause: unknown): LampfieldError {
+  if (cause instanceof LampfieldError) return cause
+  const { code, message } = reasonOf(cause)
+
+  if (code === 'LEVEL_LOCKED') {
+    const sentence = `another node uses ${directory}: stop it, or give this one another data directory`
+    return new LampfieldError('data-directory-in-use', sentence, { cause })
+  }
+
+  // Only certain damage is called so, because the remedy gives up the data. LevelDB reports a file
+  // that is missing or cut off as an I/O error.
+  const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): (No such file|Invalid argument)/.test(message)
+  if (code === 'LEVEL_CORRUPTION' || cause instanceof SyntaxError || isIncomplete) {
+    return damaged(directory, message, { cause })
+  }
+
+  const isForbidden = /permission denied|not permitted|read-only|not a directory/i.test(message)
+  const remedy = isForbidden
+    ? ': let this user write there, or choose another one with --data-dir'
+    : ''
+  const sentence = `${directory} cannot be used (${message})${remedy}`
+  return new LampfieldError('data-directory-unusable', sentence, { cause })
+}
+
+export function damaged(directory: string, reason: string, options?: ErrorOptions): LampfieldError {
+  const remedy = `restore a copy, or move it away (mv ${directory} ${directory}.damaged) and start again`
+  const sentence = `the store in ${directory} is damaged (${reason}). It was left as it is: ${remedy}`
+  return new LampfieldError('store-damaged', sentence, options)
+}
+
+/** The error for a write that has failed. */
+export function notKept(directory: string, cause: unknown): LampfieldError {
+  const remedy = isDiskFull(cause) ? ': make room on the disk' : ''
+  const sentence = `${directory} does not accept data (${reasonOf(cause).message})${remedy}`
+  return new LampfieldError('not-kept', sentence, { cause })
+}

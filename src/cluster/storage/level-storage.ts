@@ -1,0 +1,240 @@
+/** The port `Storage` on LevelDB. */
+import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { BatchOperation, ClassicLevel } from 'classic-level'
+import { LampfieldError } from '../../model/error.ts'
+import { version } from '../version.ts'
+import { damaged, isDiskFull, notKept, unusable } from './errors.ts'
+import { openLevel } from './level.ts'
+import { contentOf, sealed, totalName, writtenSumOf, type Content } from './records.ts'
+import type { Storage } from './storage.ts'
+
+/**
+ * The number of the format. A change that earlier releases would misread gets a new number and a
+ * directory of its own, so that they find their store as they left it.
+ */
+export const format = 2
+
+/** Tells the format of a store, and the release that wrote it. LevelDB leaves this file alone. */
+const formatFile = 'FORMAT'
+
+/** An alarm gives so many names of damaged records. */
+const namesMax = 3
+
+type Level = ClassicLevel<string, string>
+type Operation = BatchOperation<Level, string | Buffer, string>
+
+/** Opens the store in a directory, and creates both if they are missing. */
+export async function openLevelStorage(directory: string): Promise<Storage> {
+  try {
+    await mkdir(directory, { recursive: true, mode: 0o700 })
+    const writer = await checkFiles(directory)
+    const storage = new LevelStorage(directory, writer === version)
+    await storage.open()
+    return storage
+  } catch (error) {
+    throw unusable(directory, error)
+  }
+}
+
+class LevelStorage implements Storage {
+  loss: string | undefined
+  readonly #directory: string
+  /** Undefined while the disk is full, and after a failed write, when LevelDB accepts no more. */
+  #level: Level | undefined
+  /** Whether the file FORMAT names this release. */
+  #isLabelled: boolean
+  /** Values that are not on disk yet. */
+  #pending = new Map<string, unknown>()
+  /** What `read` has found, until a batch has removed the damaged records and renewed the total. */
+  #repair: Pick<Content, 'total' | 'damaged'> | undefined
+  /** The newest batch, which ends after all others. */
+  #lastBatch: Promise<void> = Promise.resolve()
+  /** The batch that will take the pending values. Undefined once it has begun. */
+  #nextBatch: Promise<void> | undefined
+
+  constructor(directory: string, isLabelled: boolean) {
+    this.#directory = directory
+    this.#isLabelled = isLabelled
+  }
+
+  /** A full disk is no error here. Each write tries again, and says so. */
+  async open(): Promise<void> {
+    try {
+      await this.#opened()
+    } catch (error) {
+      await this.#release()
+      if (!isDiskFull(error)) throw error
+    }
+  }
+
+  async read(): Promise<ReadonlyMap<string, unknown>> {
+    const directory = this.#directory
+    const reading = this.#level === undefined ? readCopy(directory) : readContent(this.#level)
+    const content = await reading.catch((error: unknown) => {
+      throw unusable(directory, error)
+    })
+    if (content === undefined) {
+      this.loss ??= `${directory} could not be read, because the disk was full: make room, and restart the node`
+      return new Map()
+    }
+
+    const { values, total, unchecked, damaged, isIncomplete } = content
+    if (damaged.length > 0 || isIncomplete) this.loss ??= damageSentence(directory, damaged)
+    this.#repair = { total, damaged }
+    for (const name of unchecked) this.#pending.set(name, values.get(name))
+    return values
+  }
+
+  /** LevelDB keeps no order among batches, so each one waits for the one before. */
+  write(name: string, value: unknown): Promise<void> {
+    this.#pending.set(name, value)
+    this.#nextBatch ??= this.#lastBatch.catch(() => {}).then(() => this.#writePending())
+    this.#lastBatch = this.#nextBatch
+    return this.#nextBatch
+  }
+
+  async close(): Promise<void> {
+    // A value can arrive during the wait, and its batch would open the store again.
+    for (let awaited; awaited !== this.#lastBatch;) {
+      awaited = this.#lastBatch
+      await awaited.catch(() => {})
+    }
+    await this.#release()
+  }
+
+  async #writePending(): Promise<void> {
+    const pending = this.#pending
+    this.#pending = new Map()
+    this.#nextBatch = undefined
+    try {
+      await this.#writeBatch(await this.#opened(), pending)
+      this.#repair = undefined
+    } catch (error) {
+      this.#pending = new Map([...pending, ...this.#pending])
+      await this.#release()
+      throw notKept(this.#directory, error)
+    }
+  }
+
+  async #writeBatch(level: Level, values: ReadonlyMap<string, unknown>): Promise<void> {
+    const { damaged = [], total: foundTotal } = this.#repair ?? {}
+    const names = [...values.keys()]
+    const [totalText = '0', ...oldTexts] = await level.getMany([totalName, ...names])
+    let total = foundTotal ?? Number.parseInt(totalText, 10)
+
+    const batch: Operation[] = damaged.map((key) => ({ type: 'del', key, keyEncoding: 'buffer' }))
+    const leftOut = new Set(damaged.map(String))
+
+    for (const [index, key] of names.entries()) {
+      const value = values.get(key)
+      const text = value === undefined ? undefined : sealed(key, value)
+      batch.push(text === undefined ? { type: 'del', key } : { type: 'put', key, value: text })
+
+      if (!leftOut.has(key)) total ^= writtenSumOf(oldTexts[index])
+      total ^= writtenSumOf(text)
+    }
+
+    batch.push({ type: 'put', key: totalName, value: sealed(totalName, total) })
+    await level.batch(batch, { sync: true })
+  }
+
+  async #opened(): Promise<Level> {
+    if (this.#level !== undefined) return this.#level
+    const directory = this.#directory
+    const level = await openLevel<string>(directory, 'utf8')
+    this.#level = level
+
+    const bytes = await skippedBytes(directory)
+    if (bytes > 0) {
+      this.loss =
+        `the store in ${directory} was damaged, and ${bytes} bytes of its latest changes are ` +
+        'lost: check the disk, and set again the states that programs had set on this server. A ' +
+        'restart of the node ends this alarm'
+    }
+
+    if (!this.#isLabelled) await writeFormat(join(directory, formatFile))
+    this.#isLabelled = true
+    return level
+  }
+
+  async #release(): Promise<void> {
+    await this.#level?.close().catch(() => {})
+    this.#level = undefined
+  }
+}
+
+/**
+ * Throws unless this release can open the store. Returns the release that wrote it, if it is known.
+ */
+async function checkFiles(directory: string): Promise<string | undefined> {
+  const files = await readdir(directory)
+  // LevelDB would take such a directory for an empty one, and delete what is left.
+  if (!files.includes('CURRENT') && files.some((file) => /^MANIFEST-|\.(ldb|log)$/.test(file))) {
+    throw damaged(directory, 'its file CURRENT is missing')
+  }
+  if (!files.includes(formatFile)) return undefined
+
+  const label = JSON.parse(await readFile(join(directory, formatFile), 'utf8')) as {
+    readonly format?: number
+    readonly version?: string
+  }
+  if ((label.format ?? format) === format) return label.version
+
+  const sentence =
+    `the store in ${directory} was written by Lampfield ${label.version}, which version ` +
+    `${version} does not understand. It was left as it is: install Lampfield ${label.version} again`
+  throw new LampfieldError('data-directory-unusable', sentence)
+}
+
+async function writeFormat(file: string): Promise<void> {
+  await writeFile(`${file}.new`, `${JSON.stringify({ format, version })}\n`, { flush: true })
+  await rename(`${file}.new`, file)
+}
+
+async function readContent(level: Level): Promise<Content> {
+  return contentOf(await level.iterator<Buffer, string>({ keyEncoding: 'buffer' }).all())
+}
+
+/**
+ * Reads a store on a full disk. LevelDB writes when it is opened, so this opens a copy. Returns
+ * undefined if no place has room for one.
+ */
+async function readCopy(directory: string): Promise<Content | undefined> {
+  for (const place of [tmpdir(), '/dev/shm']) {
+    const copy = await mkdtemp(join(place, 'lampfield-')).catch(() => undefined)
+    if (copy === undefined) continue
+
+    try {
+      await cp(directory, copy, { recursive: true })
+      const level = await openLevel<string>(copy, 'utf8')
+      return await readContent(level).finally(() => level.close())
+    } catch (error) {
+      if (!isDiskFull(error)) throw error
+    } finally {
+      await rm(copy, { recursive: true, force: true })
+    }
+  }
+  return undefined
+}
+
+/** LevelDB skips damaged parts of its log when it is opened, and says so only in its file LOG. */
+async function skippedBytes(directory: string): Promise<number> {
+  const notes = await readFile(join(directory, 'LOG'), 'utf8').catch(() => '')
+  const counts = [...notes.matchAll(/: dropping (\d+) bytes/g)].map(([, bytes]) => Number(bytes))
+  return counts.reduce((sum, count) => sum + count, 0)
+}
+
+function damageSentence(directory: string, names: readonly Buffer[]): string {
+  const examples = names.slice(0, namesMax).map((name) => JSON.stringify(String(name).slice(0, 80)))
+  const loss =
+    names.length === 0
+      ? 'records are missing'
+      : `it left out ${names.length} (${examples.join(', ')})`
+  return (
+    `the store in ${directory} has damaged records, and ${loss}: check the disk. Other servers ` +
+    'restore shared values and mailboxes; set again the Custom: states that programs had set on ' +
+    'this server. A restart of the node ends this alarm'
+  )
+}

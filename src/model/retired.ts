@@ -1,0 +1,74 @@
+/** A set of dots that only grows. It is stored as ranges, so a million dots can take one record. */
+
+/** The serial numbers of one writer from `first` to `last`. */
+export interface Range {
+  readonly writer: string
+  readonly first: number
+  readonly last: number
+}
+
+/** What adding a range has changed. */
+export interface Growth {
+  /** The range that contains the added one now. */
+  readonly joined: Range
+  /** The earlier ranges that have become a part of it. */
+  readonly absorbed: readonly Range[]
+}
+
+export class RetiredDots {
+  /** Of each writer: sorted, with gaps between them. */
+  readonly #ranges = new Map<string, Range[]>()
+
+  has(writer: string, serial: number): boolean {
+    const ranges = this.#ranges.get(writer) ?? []
+    const range = ranges[indexOf(ranges, serial)]
+    return range !== undefined && range.first <= serial
+  }
+
+  lastOf(writer: string): number | undefined {
+    return this.#ranges.get(writer)?.at(-1)?.last
+  }
+
+  /** Returns undefined if the set had all of the range already. */
+  add({ writer, first, last }: Range): Growth | undefined {
+    const ranges = this.#ranges.get(writer) ?? []
+    const start = indexOf(ranges, first - 1)
+    let end = start
+    while ((ranges[end]?.first ?? Number.POSITIVE_INFINITY) <= last + 1) end += 1
+
+    const absorbed = ranges.slice(start, end)
+    if (absorbed.some((part) => part.first <= first && last <= part.last)) return undefined
+
+    const joined = {
+      writer,
+      first: Math.min(first, absorbed[0]?.first ?? first),
+      last: Math.max(last, absorbed.at(-1)?.last ?? last),
+    }
+    ranges.splice(start, absorbed.length, joined)
+    this.#ranges.set(writer, ranges)
+    return { joined, absorbed }
+  }
+}
+
+/** The parts of a grown range that none of the absorbed ones had. Some of them can be empty. */
+export function* gapsOf({ joined, absorbed }: Growth): Generator<Range> {
+  const { writer } = joined
+  let { first } = joined
+  for (const part of absorbed) {
+    yield { writer, first, last: part.first - 1 }
+    first = part.last + 1
+  }
+  yield { writer, first, last: joined.last }
+}
+
+/** The index of the first range that does not end before the serial number. */
+function indexOf(ranges: readonly Range[], serial: number): number {
+  let low = 0
+  let high = ranges.length
+  while (low < high) {
+    const middle = (low + high) >> 1
+    if (ranges[middle]!.last < serial) low = middle + 1
+    else high = middle
+  }
+  return low
+}
