@@ -1,6 +1,6 @@
 /** The commands that ask the running node, and how they print its answers. */
 import type { BridgeStatus } from '../asterisk/bridge.ts'
-import type { ControlClient } from '../control/client.ts'
+import type { ControlClient } from '../control/client/client.ts'
 import type { ChangeEvent, EntryEvent, History } from '../control/schemas.ts'
 import { parseDeviceState } from '../model/device-state.ts'
 import { messagesMax, parseMailbox } from '../model/mailbox.ts'

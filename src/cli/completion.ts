@@ -1,5 +1,5 @@
 /** Completes commands, flags and names in a shell. */
-import type { ControlClient } from '../control/client.ts'
+import type { ControlClient } from '../control/client/client.ts'
 import { deviceStates } from '../model/device-state.ts'
 
 /**

@@ -1,6 +1,6 @@
 /** The commands of `-rx`, in the words and the layout of Asterisk's console. */
 import { createInterface } from 'node:readline/promises'
-import type { ControlClient } from '../control/client.ts'
+import type { ControlClient } from '../control/client/client.ts'
 import type { Hint } from '../control/schemas.ts'
 import { parseDeviceState } from '../model/device-state.ts'
 import { invalid, LampfieldError } from '../model/error.ts'

@@ -1,7 +1,7 @@
 /** `lampfield db import` and `db deltree`: the commands that change many shared values. */
 import { createReadStream } from 'node:fs'
-import type { ControlClient } from '../control/client.ts'
-import { importFault, importLimits, isInFamily } from '../control/database-bulk.ts'
+import type { ControlClient } from '../control/client/client.ts'
+import { importFault, importLimits, isInFamily } from '../control/routes/database-bulk.ts'
 import type { DatabaseValue, Progress } from '../control/schemas.ts'
 import { readTextStream } from '../control/text-file.ts'
 import { LampfieldError } from '../model/error.ts'

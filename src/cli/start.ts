@@ -12,7 +12,7 @@ import { pinoLog, systemClock, type Log, type LogLevel } from '../cluster/enviro
 import { interfaceEntityId } from '../cluster/network/identity.ts'
 import { createNode, type Node } from '../cluster/node.ts'
 import { isStoreOf01 } from '../cluster/storage/storage-0.1.ts'
-import { connectionsFact } from '../control/connections.ts'
+import { connectionsFact } from '../control/inspection/connections.ts'
 import type { ControlServer } from '../control/server.ts'
 import {
   faultsError,

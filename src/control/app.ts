@@ -8,9 +8,9 @@ import fastify, { type FastifyError, type FastifySchema } from 'fastify'
 import { Type, type TObject } from 'typebox'
 import type { Log } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
-import { apiRoot, apiVersion } from './client.ts'
-import { bulkRoutes, databaseRoutes } from './database.ts'
-import { metricsRoute } from './metrics.ts'
+import { apiRoot, apiVersion } from './client/client.ts'
+import { bulkRoutes, databaseRoutes } from './routes/database.ts'
+import { metricsRoute } from './metrics/metrics.ts'
 import {
   clusterRoutes,
   deviceStateRoutes,
@@ -21,10 +21,10 @@ import {
   notFound,
   type App,
   type Sources,
-} from './routes.ts'
+} from './routes/route.ts'
 import type { Problem } from './schemas.ts'
-import { serverRoutes } from './server-routes.ts'
-import { whereRoutes } from './where.ts'
+import { serverRoutes } from './routes/members.ts'
+import { whereRoutes } from './routes/where.ts'
 
 /**
  * Every request but an import is small: a name has at most 512 bytes, and each of them can be

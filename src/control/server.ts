@@ -14,10 +14,10 @@ import type { Node } from '../cluster/node.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { readToken, refusalOf, type HttpOptions } from './access.ts'
 import { createApp, isFromDialplan, problemType, requestMaxBytes } from './app.ts'
-import { socketPath } from './client.ts'
-import { EventStreams } from './events.ts'
-import { History } from './history.ts'
-import type { Program } from './routes.ts'
+import { socketPath } from './client/client.ts'
+import { EventStreams } from './events/streams.ts'
+import { History } from './events/history.ts'
+import type { Program } from './routes/route.ts'
 
 export interface ControlOptions extends Program {
   readonly log: Log

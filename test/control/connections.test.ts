@@ -1,6 +1,6 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { expect, test } from 'vitest'
-import { connectionsFact, connectionsOf } from '../../src/control/connections.ts'
+import { connectionsFact, connectionsOf } from '../../src/control/inspection/connections.ts'
 
 test('every server knows the connections between the others, also those of one that does not publish its own', async () => {
   const cluster = new VirtualCluster({ seed: 1 })

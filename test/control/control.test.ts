@@ -5,7 +5,7 @@ import { setImmediate } from 'node:timers/promises'
 import { Check } from 'typebox/schema'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { systemClock, type Clock } from '../../src/cluster/environment.ts'
-import { ControlClient, socketPath } from '../../src/control/client.ts'
+import { ControlClient, socketPath } from '../../src/control/client/client.ts'
 import { has } from '../machine.ts'
 import { ServedNode } from './served-node.ts'
 

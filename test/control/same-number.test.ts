@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { EntryView } from '../../src/cluster/views.ts'
-import { sameNumberNote } from '../../src/control/same-number.ts'
+import { sameNumberNote } from '../../src/control/inspection/same-number.ts'
 
 const entry = (name: string, key: string, value: string, counted = true): EntryView => ({
   key,

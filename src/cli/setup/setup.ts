@@ -3,7 +3,7 @@
  */
 import { createInterface } from 'node:readline/promises'
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import type { ControlClient } from '../../control/client.ts'
+import type { ControlClient } from '../../control/client/client.ts'
 import type { Check } from '../../control/schemas.ts'
 import { LampfieldError } from '../../model/error.ts'
 import type { Call } from '../commands.ts'

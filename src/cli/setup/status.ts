@@ -3,7 +3,7 @@
  * Asterisk on this machine and its files show.
  */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import type { ControlClient } from '../../control/client.ts'
+import type { ControlClient } from '../../control/client/client.ts'
 import { LampfieldError } from '../../model/error.ts'
 import type { Flags } from '../configuration.ts'
 import { followLogs } from './logs.ts'

@@ -3,7 +3,7 @@
  * behind a line.
  */
 import type { JSX } from 'preact'
-import { mapServersMax } from '../connections.ts'
+import { mapServersMax } from '../inspection/connections.ts'
 import type { Member } from '../schemas.ts'
 import { isHere } from './live.ts'
 

@@ -1,13 +1,13 @@
 /** Streams of server-sent events. */
 import type { ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
-import { pause, type Clock } from '../cluster/environment.ts'
-import type { Node } from '../cluster/node.ts'
-import { LampfieldError } from '../model/error.ts'
-import { matcher } from '../model/name.ts'
+import { pause, type Clock } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
+import { LampfieldError } from '../../model/error.ts'
+import { matcher } from '../../model/name.ts'
 import type { KeptEvent } from './event-ring.ts'
 import type { History } from './history.ts'
-import type { EndEvent, EventType, ResetEvent, SnapshotEvent } from './schemas.ts'
+import type { EndEvent, EventType, ResetEvent, SnapshotEvent } from '../schemas.ts'
 
 /** A few people have a page and a script open. */
 const streamsMax = 64

@@ -1,8 +1,8 @@
 /** Reaches the HTTP interface of a node on another machine. */
 import { request, type ClientRequest, type RequestOptions } from 'node:http'
 import { request as requestOverTls } from 'node:https'
-import { invalid, LampfieldError } from '../model/error.ts'
-import { readTokenFile } from './token.ts'
+import { invalid, LampfieldError } from '../../model/error.ts'
+import { readTokenFile } from '../token.ts'
 
 /** A node on another machine, which serves HTTP. */
 export interface RemoteNode {

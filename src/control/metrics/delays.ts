@@ -2,8 +2,8 @@
  * How long the changes of each other server take to arrive here, as a histogram for Prometheus.
  * That of prom-client 15 checks and hashes the labels for each change.
  */
-import type { Node } from '../cluster/node.ts'
-import type { History } from './history.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { History } from '../events/history.ts'
 
 const name = 'lampfield_change_seconds'
 const help = 'From a change on another server to its arrival here, by the clocks of both.'

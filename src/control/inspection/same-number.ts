@@ -1,5 +1,5 @@
 /** Notices phones that have one name on several servers. */
-import type { EntryView } from '../cluster/views.ts'
+import type { EntryView } from '../../cluster/views.ts'
 
 /**
  * A phone is named by its channel driver, such as `PJSIP/100`. Devices such as `Custom:door` are

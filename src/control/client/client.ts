@@ -3,12 +3,12 @@ import { request, type IncomingHttpHeaders, type IncomingMessage } from 'node:ht
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
-import type { LogLevel } from '../cluster/environment.ts'
-import type { DeviceState as State } from '../model/device-state.ts'
-import { textMaxLength } from '../model/database.ts'
-import { invalid, LampfieldError, type ErrorCode } from '../model/error.ts'
-import type { MailboxCounts } from '../model/mailbox.ts'
-import { nameMaxBytes } from '../model/name.ts'
+import type { LogLevel } from '../../cluster/environment.ts'
+import type { DeviceState as State } from '../../model/device-state.ts'
+import { textMaxLength } from '../../model/database.ts'
+import { invalid, LampfieldError, type ErrorCode } from '../../model/error.ts'
+import type { MailboxCounts } from '../../model/mailbox.ts'
+import { nameMaxBytes } from '../../model/name.ts'
 import { refusal, requestRemote, unreachable, type RemoteNode } from './remote.ts'
 import type {
   Channel,
@@ -34,7 +34,7 @@ import type {
   SnapshotEvent,
   Stats,
   StreamedEvent,
-} from './schemas.ts'
+} from '../schemas.ts'
 
 /** All routes but the health checks, the metrics and the page begin with it. */
 export const apiRoot = '/api/v1'

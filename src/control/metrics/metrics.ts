@@ -1,8 +1,8 @@
 /** Metrics for Prometheus, with the meaning of each. */
 import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
-import type { MemberView } from '../cluster/views.ts'
+import type { MemberView } from '../../cluster/views.ts'
 import { Delays } from './delays.ts'
-import type { App, Sources } from './routes.ts'
+import type { App, Sources } from '../routes/route.ts'
 
 /** A more precise measurement of the event loop would wake an idle process more often. */
 const eventLoopMonitoringPrecision = 500

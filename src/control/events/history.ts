@@ -2,12 +2,12 @@
  * The latest events of the node, up to a fixed number. Event streams read from here, so a slow or
  * returning reader costs no memory of its own. It also answers why a lamp was red some time ago.
  */
-import type { Clock } from '../cluster/environment.ts'
-import type { NodeEvent } from '../cluster/event-target.ts'
-import type { Node } from '../cluster/node.ts'
-import type { NodeEvents } from '../cluster/views.ts'
+import type { Clock } from '../../cluster/environment.ts'
+import type { NodeEvent } from '../../cluster/event-target.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { NodeEvents } from '../../cluster/views.ts'
 import { EventRing, type KeptEvent } from './event-ring.ts'
-import type { EventType, History as HistoryView, StreamedEvent } from './schemas.ts'
+import type { EventType, History as HistoryView, StreamedEvent } from '../schemas.ts'
 
 /**
  * Some 15 MB. A change of a lamp makes two events, so this is the last hour of a cluster in which

@@ -1,11 +1,11 @@
 /** Tells a dialplan on which servers a phone can be reached. */
 import { Type } from 'typebox'
-import type { Node } from '../cluster/node.ts'
-import type { DeviceState } from '../model/device-state.ts'
-import { apiRoot } from './client.ts'
-import { about, keyOf, pathEnd, type App, type Sources } from './routes.ts'
-import { endpointOf } from './same-number.ts'
-import { listOf, Place } from './schemas.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import { apiRoot } from '../client/client.ts'
+import { about, keyOf, pathEnd, type App, type Sources } from './route.ts'
+import { endpointOf } from '../inspection/same-number.ts'
+import { listOf, Place } from '../schemas.ts'
 
 /** The states in which a call reaches a phone, the best one first. */
 const reachable: readonly DeviceState[] = [

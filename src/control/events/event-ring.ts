@@ -2,8 +2,8 @@
  * The latest events of a node, by their numbers. They are stored by columns, because the garbage
  * collector would copy and trace an object for each.
  */
-import type { NodeEvents } from '../cluster/views.ts'
-import type { EventType } from './schemas.ts'
+import type { NodeEvents } from '../../cluster/views.ts'
+import type { EventType } from '../schemas.ts'
 
 type EventOf<Type extends EventType> = Type extends EventType
   ? {

@@ -1,12 +1,12 @@
 /** Changes many shared values at once: checks all of them, and then writes them in steps. */
 import { setImmediate } from 'node:timers/promises'
-import type { Node } from '../cluster/node.ts'
-import { fullPart } from '../cluster/replication/entry-limit.ts'
-import { databaseChannel, keyFaultOf } from '../model/channel.ts'
-import { databaseTextFault, forwardings } from '../model/database.ts'
-import { invalid, LampfieldError } from '../model/error.ts'
-import { ttlMaxMs } from '../model/registers.ts'
-import type { DatabaseValue, Progress } from './schemas.ts'
+import type { Node } from '../../cluster/node.ts'
+import { fullPart } from '../../cluster/replication/entry-limit.ts'
+import { databaseChannel, keyFaultOf } from '../../model/channel.ts'
+import { databaseTextFault, forwardings } from '../../model/database.ts'
+import { invalid, LampfieldError } from '../../model/error.ts'
+import { ttlMaxMs } from '../../model/registers.ts'
+import type { DatabaseValue, Progress } from '../schemas.ts'
 
 /**
  * As many values as a cluster has entries by default. As JSON, a value takes up to five lines, and

@@ -1,8 +1,8 @@
 /** The HTTP routes about one server. */
 import { Type } from 'typebox'
-import { apiRoot } from './client.ts'
-import { about, notFound, pathEnd, type App, type Sources } from './routes.ts'
-import { EntryView, listOf } from './schemas.ts'
+import { apiRoot } from '../client/client.ts'
+import { about, notFound, pathEnd, type App, type Sources } from './route.ts'
+import { EntryView, listOf } from '../schemas.ts'
 
 /** What each server reports, also one that is dead, and how to forget a server. */
 export function serverRoutes(app: App, { node }: Sources): void {

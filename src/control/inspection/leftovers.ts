@@ -2,10 +2,10 @@
  * Notices what a deleted extension leaves behind. Asterisk never withdraws its lamps and its
  * mailbox, so only an administrator can.
  */
-import type { Node } from '../cluster/node.ts'
-import type { EntryView } from '../cluster/views.ts'
-import type { EntityId } from '../model/entity-id.ts'
-import type { MailboxCounts } from '../model/mailbox.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { EntryView } from '../../cluster/views.ts'
+import type { EntityId } from '../../model/entity-id.ts'
+import type { MailboxCounts } from '../../model/mailbox.ts'
 import { isReachablePhone } from './same-number.ts'
 
 /** A lamp of FreePBX for do not disturb or forwarding, of a user or of one of her phones. */

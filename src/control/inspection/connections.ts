@@ -2,7 +2,7 @@
  * Who is connected with whom. A node knows only its own connections, so each daemon publishes them
  * as a fact, for the map on the page.
  */
-import type { MemberView } from '../cluster/views.ts'
+import type { MemberView } from '../../cluster/views.ts'
 
 /**
  * A map of more servers would be unreadable. They publish no connections, since each new one would
