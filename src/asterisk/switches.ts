@@ -15,6 +15,7 @@ import { Differences } from './differences.ts'
 import type { Journal } from './journal.ts'
 import { retryMs, type Link } from './link.ts'
 import { Mirror } from './mirror.ts'
+import type { Problems } from './problems.ts'
 import { judge, timeOf, type LinkState, type Report } from './report.ts'
 import type { AsteriskSettings } from './settings.ts'
 import type { SipSocket } from './sip-socket.ts'
@@ -60,8 +61,7 @@ export interface SwitchesOptions {
   readonly switched: Journal
   /** Whether the newest entry of a device counts in the cluster. */
   readonly isLatest: (device: string) => boolean
-  /** A problem begins, or with undefined ends. */
-  readonly setProblem: (problem: 'dialplan' | 'difference', sentence: string | undefined) => void
+  readonly problems: Problems
 }
 
 /** A key that must be compared with the database. */
@@ -109,7 +109,7 @@ export class Switches {
     this.#cluster = new ClusterChannel(node, 'shared_db', log)
     this.#mirror = new Mirror(switched)
     this.#differences = new Differences(options.clock, (sentence) =>
-      options.setProblem('difference', sentence),
+      options.problems.set('difference', sentence),
     )
     this.#survey = new Survey({ ...options, onKey: (key, value) => this.#surveyed(key, value) })
     // Every member of the cluster can write a target, and without a key everyone on the network can
@@ -365,7 +365,7 @@ export class Switches {
         `Asterisk does not write ${key}, so it differs from the other servers: see its log.`,
       )
     this.#endQuestion()
-    this.#options.setProblem('dialplan', undefined)
+    this.#options.problems.set('dialplan', undefined)
     if (isSwitchValue(value)) {
       if (value !== this.#mirror.get(key).held) this.#differences.end(key)
       this.#compareLamp(question, value !== '')
@@ -430,7 +430,7 @@ export class Switches {
   }
 
   #complain(): void {
-    this.#options.setProblem(
+    this.#options.problems.set(
       'dialplan',
       'The dialplan for the setting follow does not answer, so do not disturb and forwarding stay on this server: run "lampfield asterisk setup".',
     )

@@ -1,0 +1,50 @@
+/**
+ * Keeps the device states of the local Asterisk across a planned restart of the node, because
+ * Asterisk can take some seconds to report them again.
+ */
+import type { Clock, Log } from '../cluster/environment.ts'
+import type { DeviceState } from '../model/device-state.ts'
+import type { Files } from './machine.ts'
+
+/** After this time the other servers have dropped the states of a node that announced a restart. */
+const savedMaxMs = 60_000
+
+type States = readonly (readonly [device: string, state: DeviceState])[]
+
+export class SavedStates {
+  constructor(
+    /** Without a path, nothing is kept. */
+    readonly path: string | undefined,
+    readonly files: Files,
+    readonly clock: Clock,
+    readonly log: Log,
+  ) {}
+
+  async save(devices: States): Promise<void> {
+    if (this.path === undefined) return
+
+    try {
+      await this.files.replace(this.path, JSON.stringify({ time: this.clock.wallMs(), devices }))
+    } catch (error) {
+      this.log.warn(`asterisk: ${(error as Error).message}`)
+    }
+  }
+
+  /** Returns the states unless they are stale, and removes the file. */
+  async take(): Promise<States> {
+    if (this.path === undefined) return []
+
+    try {
+      const text = await this.files.read(this.path)
+      if (text === undefined) return []
+      await this.files.remove(this.path)
+
+      const { time, devices } = JSON.parse(text) as { time: number; devices: States }
+      const isStale = this.clock.wallMs() - time > savedMaxMs
+      return isStale ? [] : [...new Map(devices)]
+    } catch (error) {
+      this.log.debug(`asterisk: no states of a planned restart: ${(error as Error).message}`)
+      return []
+    }
+  }
+}
