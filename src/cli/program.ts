@@ -8,10 +8,10 @@ import { parseRemoteNode } from '../control/client/remote.ts'
 import { readTokenFile } from '../control/token.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
 import { setUpAsterisk } from './setup/setup.ts'
-import { newClusterKey } from './cluster-key.ts'
-import { queries, type Call, type Command } from './commands.ts'
-import { complete, completionScripts, isHarmless } from './completion.ts'
-import type { Finding } from './conf-file.ts'
+import { newClusterKey } from './configuration/cluster-key.ts'
+import { queries, type Call, type Command } from './commands/queries.ts'
+import { complete, completionScripts, isHarmless } from './commands/completion.ts'
+import type { Finding } from './configuration/conf-file.ts'
 import {
   configurationFile,
   faultsError,
@@ -21,14 +21,14 @@ import {
   sampleConf,
   systemConfFile,
   type SettingView,
-} from './configuration.ts'
-import { Console } from './console.ts'
-import { writePackageFiles } from './package-files.ts'
-import { hookFault } from './hook-file.ts'
+} from './configuration/configuration.ts'
+import { Console } from './commands/console.ts'
+import { writePackageFiles } from './commands/package-files.ts'
+import { hookFault } from './daemon/hook-file.ts'
 import { invite, join } from './join/join.ts'
-import { manualPage } from './manual.ts'
-import { bridgeSettings, type Settings } from './settings.ts'
-import { delayRestart, systemdUnit } from './systemd.ts'
+import { manualPage } from './commands/manual.ts'
+import { bridgeSettings, type Settings } from './configuration/settings.ts'
+import { delayRestart, systemdUnit } from './daemon/systemd.ts'
 import { paint, type Terminal } from './terminal.ts'
 
 /** `package.json` is two directories above `src/cli` and `dist/cli`. */
@@ -67,7 +67,7 @@ export const commands: readonly Command[] = [
     examples: ['start --http 127.0.0.1:8090', 'start --data-dir /tmp/second --name second'],
     async run({ options, terminal }) {
       // Its libraries need longer to load than other commands to run.
-      const { runNode } = await import('./start.ts')
+      const { runNode } = await import('./daemon/start.ts')
       await runNode(options, terminal, version)
     },
   },
@@ -75,7 +75,7 @@ export const commands: readonly Command[] = [
     usage: 'demo',
     help: 'Shows three nodes on this machine that discover each other, replicate a state, and recover from a crash and a network partition. It leaves nothing behind.',
     async run({ terminal }) {
-      const { runDemo } = await import('./demo.ts')
+      const { runDemo } = await import('./commands/demo.ts')
       return runDemo(terminal)
     },
   },

@@ -1,8 +1,12 @@
 import { chmodSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { newClusterKey } from '../../src/cli/cluster-key.ts'
-import { readConfiguration, sampleConf, type Configuration } from '../../src/cli/configuration.ts'
+import { newClusterKey } from '../../src/cli/configuration/cluster-key.ts'
+import {
+  readConfiguration,
+  sampleConf,
+  type Configuration,
+} from '../../src/cli/configuration/configuration.ts'
 import { readTokenFile } from '../../src/control/token.ts'
 import { makeDirectory } from '../machine.ts'
 

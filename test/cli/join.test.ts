@@ -13,7 +13,7 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { readConfiguration } from '../../src/cli/configuration.ts'
+import { readConfiguration } from '../../src/cli/configuration/configuration.ts'
 import { lineOf } from '../../src/cli/join/invitation.ts'
 import { has, makeDirectory } from '../machine.ts'
 import { cli, startNode } from './cli.ts'

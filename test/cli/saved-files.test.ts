@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { readClusterKeys } from '../../src/cli/cluster-key.ts'
-import { readConfiguration } from '../../src/cli/configuration.ts'
+import { readClusterKeys } from '../../src/cli/configuration/cluster-key.ts'
+import { readConfiguration } from '../../src/cli/configuration/configuration.ts'
 import { readTokenFile } from '../../src/control/token.ts'
 import { makeDirectory } from '../machine.ts'
 

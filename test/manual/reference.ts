@@ -4,7 +4,7 @@
  */
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
-import { rows } from '../../src/cli/configuration.ts'
+import { rows } from '../../src/cli/configuration/configuration.ts'
 import { commands, commonFlags } from '../../src/cli/program.ts'
 import { read } from './pages.ts'
 

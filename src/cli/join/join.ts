@@ -10,14 +10,14 @@ import { hostOf, isLoopback, parsePeer, peerText } from '../../cluster/network/a
 import type { ControlClient } from '../../control/client/client.ts'
 import type { Member } from '../../control/schemas.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
-import { readClusterKeys } from '../cluster-key.ts'
-import type { Call } from '../commands.ts'
+import { readClusterKeys } from '../configuration/cluster-key.ts'
+import type { Call } from '../commands/queries.ts'
 import {
   configurationFile,
   faultsError,
   readConfiguration,
   systemConfFile,
-} from '../configuration.ts'
+} from '../configuration/configuration.ts'
 import type { Terminal } from '../terminal.ts'
 import { writeClusterConf } from './cluster-conf.ts'
 import { hasLine, lineOf, readInvitation, type Invitation } from './invitation.ts'

@@ -5,7 +5,7 @@
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import { LampfieldError } from '../../model/error.ts'
-import type { Flags } from '../configuration.ts'
+import type { Flags } from '../configuration/configuration.ts'
 import { followLogs } from './logs.ts'
 import { NodeConf } from './node-conf.ts'
 import { makePlan } from './plan.ts'

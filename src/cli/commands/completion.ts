@@ -1,6 +1,6 @@
 /** Completes commands, flags and names in a shell. */
-import type { ControlClient } from '../control/client/client.ts'
-import { deviceStates } from '../model/device-state.ts'
+import type { ControlClient } from '../../control/client/client.ts'
+import { deviceStates } from '../../model/device-state.ts'
 
 /**
  * A command as completion sees it: `devstate change <device> <state>`, with flags such as

@@ -3,7 +3,7 @@
  * Asterisk's `database show`.
  */
 import { CsvError, parse } from 'csv-parse/sync'
-import type { DatabaseValue } from '../control/schemas.ts'
+import type { DatabaseValue } from '../../control/schemas.ts'
 
 /** A value of a file. Lines count from 1. */
 export interface Row extends DatabaseValue {

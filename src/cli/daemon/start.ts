@@ -2,31 +2,31 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
-import { Bridge } from '../asterisk/bridge.ts'
-import { followUsers } from '../asterisk/users.ts'
-import { systemUdp } from '../asterisk/machine.ts'
-import { withNames } from '../asterisk/named-hosts.ts'
-import { addressText } from '../asterisk/settings.ts'
-import { hostOf, portOf } from '../cluster/network/address.ts'
-import { pinoLog, systemClock, type Log, type LogLevel } from '../cluster/environment.ts'
-import { interfaceEntityId } from '../cluster/network/identity.ts'
-import { createNode, type Node } from '../cluster/node.ts'
-import { isStoreOf01 } from '../cluster/storage/storage-0.1.ts'
-import { connectionsFact } from '../control/inspection/connections.ts'
-import type { ControlServer } from '../control/server.ts'
+import { Bridge } from '../../asterisk/bridge.ts'
+import { followUsers } from '../../asterisk/users.ts'
+import { systemUdp } from '../../asterisk/machine.ts'
+import { withNames } from '../../asterisk/named-hosts.ts'
+import { addressText } from '../../asterisk/settings.ts'
+import { hostOf, portOf } from '../../cluster/network/address.ts'
+import { pinoLog, systemClock, type Log, type LogLevel } from '../../cluster/environment.ts'
+import { interfaceEntityId } from '../../cluster/network/identity.ts'
+import { createNode, type Node } from '../../cluster/node.ts'
+import { isStoreOf01 } from '../../cluster/storage/storage-0.1.ts'
+import { connectionsFact } from '../../control/inspection/connections.ts'
+import type { ControlServer } from '../../control/server.ts'
 import {
   faultsError,
   readConfiguration,
   type Configuration,
   type Flags,
   type SettingView,
-} from './configuration.ts'
+} from '../configuration/configuration.ts'
 import { Hooks } from './hooks.ts'
 import { createLogger } from './log.ts'
 import { Restart } from './restart.ts'
-import { bridgeSettings, type Settings } from './settings.ts'
+import { bridgeSettings, type Settings } from '../configuration/settings.ts'
 import { notifySystemd, watchdogMs } from './systemd.ts'
-import { valueText, type Terminal } from './terminal.ts'
+import { valueText, type Terminal } from '../terminal.ts'
 
 /** After a planned restart, the node meets the others within this time. */
 const meetMaxMs = 1000
@@ -153,7 +153,7 @@ class Service {
     // The page takes the processor for a while. So the others get the states of this node first.
     if (this.#restart.end())
       await node.until(isConnected, { signal: AbortSignal.timeout(meetMaxMs) }).catch(() => {})
-    const { ControlServer } = await import('../control/server.ts')
+    const { ControlServer } = await import('../../control/server.ts')
     const control = (this.#control = new ControlServer(node, {
       dataDirectory: this.#settings.general.dataDir,
       version: this.#version,

@@ -1,7 +1,7 @@
 /** The log of the program. */
 import { destination, pino, stdTimeFunctions, type DestinationStream, type Logger } from 'pino'
-import type { Settings } from './settings.ts'
-import { paint, timeText, type Terminal } from './terminal.ts'
+import type { Settings } from '../configuration/settings.ts'
+import { paint, timeText, type Terminal } from '../terminal.ts'
 
 /**
  * Output that waits for a slow reader. Beyond it lines are lost: a terminal that was stopped with

@@ -1,12 +1,12 @@
 /** `lampfield db import` and `db deltree`: the commands that change many shared values. */
 import { createReadStream } from 'node:fs'
-import type { ControlClient } from '../control/client/client.ts'
-import { importFault, importLimits, isInFamily } from '../control/routes/database-bulk.ts'
-import type { DatabaseValue, Progress } from '../control/schemas.ts'
-import { readTextStream } from '../control/text-file.ts'
-import { LampfieldError } from '../model/error.ts'
-import { rowsOf, type Fault, type Row } from './database-files.ts'
-import type { Output, Terminal } from './terminal.ts'
+import type { ControlClient } from '../../control/client/client.ts'
+import { importFault, importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
+import type { DatabaseValue, Progress } from '../../control/schemas.ts'
+import { readTextStream } from '../../control/text-file.ts'
+import { LampfieldError } from '../../model/error.ts'
+import { rowsOf, type Fault, type Row } from '../import/formats.ts'
+import type { Output, Terminal } from '../terminal.ts'
 
 /** A file with more faults mostly has the same one on each line. */
 const faultsShown = 10

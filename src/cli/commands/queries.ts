@@ -1,14 +1,14 @@
 /** The commands that ask the running node, and how they print its answers. */
-import type { BridgeStatus } from '../asterisk/bridge.ts'
-import type { ControlClient } from '../control/client/client.ts'
-import type { ChangeEvent, EntryEvent, History } from '../control/schemas.ts'
-import { parseDeviceState } from '../model/device-state.ts'
-import { messagesMax, parseMailbox } from '../model/mailbox.ts'
-import { deleteFamily, importFile } from './database.ts'
-import { csvOf } from './database-files.ts'
+import type { BridgeStatus } from '../../asterisk/bridge.ts'
+import type { ControlClient } from '../../control/client/client.ts'
+import type { ChangeEvent, EntryEvent, History } from '../../control/schemas.ts'
+import { parseDeviceState } from '../../model/device-state.ts'
+import { messagesMax, parseMailbox } from '../../model/mailbox.ts'
+import { deleteFamily, importFile } from './values.ts'
+import { csvOf } from '../import/formats.ts'
 import { durationMs, lifetimeMs } from './duration.ts'
-import { wholeNumber } from './settings.ts'
-import { asteriskStatus, setupAdvice } from './setup/status.ts'
+import { wholeNumber } from '../configuration/settings.ts'
+import { asteriskStatus, setupAdvice } from '../setup/status.ts'
 import {
   dateText,
   durationText,
@@ -19,7 +19,7 @@ import {
   valueText,
   type Output,
   type Terminal,
-} from './terminal.ts'
+} from '../terminal.ts'
 
 /** A command of `lampfield`. */
 export interface Command {

@@ -2,10 +2,10 @@
  * The files that the Debian package writes outside its archive. Root writes them, and
  * /etc/lampfield can belong to the user of the service.
  */
-import { LampfieldError } from '../model/error.ts'
-import { systemConfFile } from './configuration.ts'
-import { Draft } from './files/draft.ts'
-import { losesNotifications } from './systemd.ts'
+import { LampfieldError } from '../../model/error.ts'
+import { systemConfFile } from '../configuration/configuration.ts'
+import { Draft } from '../files/draft.ts'
+import { losesNotifications } from '../daemon/systemd.ts'
 
 const sampleFile = '/usr/share/lampfield/lampfield.conf'
 const dropInFile = '/etc/systemd/system/lampfield.service.d/old-systemd.conf'

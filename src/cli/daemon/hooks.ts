@@ -1,12 +1,12 @@
 /** Runs a program when the cluster state of a device changes. */
 import { execFile, type ExecFileException } from 'node:child_process'
 import { promisify } from 'node:util'
-import type { Log } from '../cluster/environment.ts'
-import type { Node } from '../cluster/node.ts'
-import type { ChangeEvent } from '../cluster/views.ts'
-import { matcher } from '../model/name.ts'
+import type { Log } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { ChangeEvent } from '../../cluster/views.ts'
+import { matcher } from '../../model/name.ts'
 import { hookFault } from './hook-file.ts'
-import type { Settings } from './settings.ts'
+import type { Settings } from '../configuration/settings.ts'
 
 /** Devices whose changes can wait for a free place. Changes of further devices are dropped. */
 const waitingMax = 10_000

@@ -1,13 +1,13 @@
 /** The commands of `-rx`, in the words and the layout of Asterisk's console. */
 import { createInterface } from 'node:readline/promises'
-import type { ControlClient } from '../control/client/client.ts'
-import type { Hint } from '../control/schemas.ts'
-import { parseDeviceState } from '../model/device-state.ts'
-import { invalid, LampfieldError } from '../model/error.ts'
-import { isCustom } from '../model/name.ts'
+import type { ControlClient } from '../../control/client/client.ts'
+import type { Hint } from '../../control/schemas.ts'
+import { parseDeviceState } from '../../model/device-state.ts'
+import { invalid, LampfieldError } from '../../model/error.ts'
+import { isCustom } from '../../model/name.ts'
 import { complete, type Completable } from './completion.ts'
-import { asteriskListing } from './database-files.ts'
-import type { Terminal } from './terminal.ts'
+import { asteriskListing } from '../import/formats.ts'
+import type { Terminal } from '../terminal.ts'
 
 /** A command in the words of Asterisk's console. */
 interface ConsoleCommand extends Completable {

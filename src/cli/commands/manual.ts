@@ -1,6 +1,6 @@
 /** Writes the manual page from the tables of commands and settings. */
-import type { Command } from './commands.ts'
-import { systemConfFile } from './configuration.ts'
+import type { Command } from './queries.ts'
+import { systemConfFile } from '../configuration/configuration.ts'
 
 /** The manual page, in the language of man(7). */
 export function manualPage(commands: readonly Omit<Command, 'run'>[], version: string): string {

@@ -1,7 +1,7 @@
 /** Makes and reads the file of the cluster key. */
 import { randomBytes } from 'node:crypto'
-import { readSecretFile, unquoted } from '../control/text-file.ts'
-import { invalid } from '../model/error.ts'
+import { readSecretFile, unquoted } from '../../control/text-file.ts'
+import { invalid } from '../../model/error.ts'
 
 /** The format of libp2p's private networks, which other programs read too. */
 const head = '/key/swarm/psk/1.0.0/\n/base16/\n'

@@ -1,8 +1,8 @@
 /** Combines flags, environment variables and the file into the settings of the program. */
 import { existsSync } from 'node:fs'
 import { isIP, isIPv6 } from 'node:net'
-import { readTextFile, unquoted, type TextFile } from '../control/text-file.ts'
-import { LampfieldError } from '../model/error.ts'
+import { readTextFile, unquoted, type TextFile } from '../../control/text-file.ts'
+import { LampfieldError } from '../../model/error.ts'
 import { readConf, type ConfEntry, type Finding } from './conf-file.ts'
 import { removed, table, type Given, type Setting, type Settings } from './settings.ts'
 
