@@ -1,6 +1,6 @@
 /** Input and output of commands: colours, tables, and text that is safe to print. */
 import { styleText } from 'node:util'
-import type { MailboxCounts } from '../model/mailbox.ts'
+import { builtInChannel } from '../model/built-in-channels.ts'
 
 /** What a command reads and writes: `process`, or streams of a test. */
 export interface Terminal {
@@ -80,13 +80,9 @@ export function expiryColumn<Row extends { readonly expiresAt?: number }>(
 }
 
 /** A value of any channel. */
-export function valueText(value: unknown): string {
+export function valueText(channel: string, value: unknown): string {
   if (value === null || value === undefined) return 'nothing'
-  if (typeof value === 'string') return value
-  const { newMessages, oldMessages } = value as Partial<MailboxCounts>
-  return newMessages === undefined
-    ? JSON.stringify(value)
-    : `${newMessages} new, ${oldMessages} old`
+  return builtInChannel(channel)?.format(value) ?? JSON.stringify(value)
 }
 
 /** A duration in its largest fitting unit, such as `4.2 s` or `17 min`. */

@@ -13,13 +13,8 @@ import {
   type Kind,
   type Kinds,
 } from '../model/arguments.ts'
-import {
-  aChannel,
-  databaseChannel,
-  demandReducer,
-  deviceStateChannel,
-  mwiChannel,
-} from '../model/channel.ts'
+import { builtInChannel, builtInNames } from '../model/built-in-channels.ts'
+import { aChannel, demandReducer } from '../model/channel.ts'
 import type { AnyChannel, ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'
 import { invalid } from '../model/error.ts'
@@ -278,10 +273,9 @@ const isChannelOption = (option: ChannelOption | ChannelReference): option is Ch
   anObject.test(option) && 'channel' in (option as object)
 
 function builtIn(name: string, latestDevices: readonly string[]): AnyChannel {
-  if (name === 'device_state') return deviceStateChannel(latestDevices)
-  if (name === 'mwi') return mwiChannel
-  if (name === 'shared_db') return databaseChannel
+  const channel = builtInChannel(name)
+  if (channel !== undefined) return channel.define(latestDevices)
   throw invalid(
-    `"${name}" is not a built-in channel: use device_state, mwi, shared_db or a definition from defineChannel`,
+    `"${name}" is not a built-in channel: use ${builtInNames.join(', ')} or a definition from defineChannel`,
   )
 }

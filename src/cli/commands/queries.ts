@@ -2,6 +2,7 @@
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import type { ChangeEvent, EntryEvent, History } from '../../control/schemas.ts'
+import { builtInChannel, builtInNames } from '../../model/built-in-channels.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
 import { messagesMax, parseMailbox } from '../../model/mailbox.ts'
 import { deleteFamily, importFile } from './values.ts'
@@ -67,6 +68,8 @@ function query<Answer>({ ask, show, isWell = () => true, ...command }: Query<Ans
     },
   }
 }
+
+const channelChoices = `${builtInNames.slice(0, -1).join(', ')} or ${builtInNames.at(-1)}`
 
 const forOption = {
   '--for <duration>': 'let it expire after this time, such as 30s or 1h30m, unless it is set again',
@@ -349,7 +352,7 @@ export const queries: readonly Command[] = [
     usage: 'explain <device>',
     help: 'Shows why a device has its state: what each server reports, and the rule that decided.',
     options: {
-      '--channel <event>': 'device_state, mwi or shared_db (default: the one that has this key)',
+      '--channel <event>': `${channelChoices} (default: the one that has this key)`,
       '--since <duration>': 'also show what happened since then, such as 30m or 1h',
     },
     examples: [
@@ -360,7 +363,8 @@ export const queries: readonly Command[] = [
     ],
     async ask(client, [name = ''], { channel: chosen, since }) {
       const channel = chosen ?? (await channelOf(name, client))
-      const key = channel === 'mwi' ? parseMailbox(name) : name
+      // Only the node knows the spellings of a device, so it corrects them.
+      const key = builtInChannel(channel)?.parseKey(name, () => true) ?? name
       const explanation = await client.explain(channel, key)
       return since === undefined
         ? explanation
@@ -370,14 +374,14 @@ export const queries: readonly Command[] = [
           }
     },
     show(explanation, output) {
-      const { key, value, rule, entries, expiresAt } = explanation
+      const { channel, key, value, rule, entries, expiresAt } = explanation
       const history = 'history' in explanation ? historyText(explanation.history, output) : []
       const until = expiresAt === undefined ? '' : ` until ${dateText(expiresAt)}`
-      const now = `${key} is ${paint(output, valueText(value) || 'empty')}${until}. ${rule}`
+      const now = `${key} is ${paint(output, valueText(channel, value) || 'empty')}${until}. ${rule}`
       const reports = table(output, entries, {
         SERVER: ({ name }) => name,
         ENTITY: ({ entity }) => entity,
-        REPORTS: (entry) => valueText(entry.value),
+        REPORTS: (entry) => valueText(channel, entry.value),
         SINCE: ({ time }) => (time === 0 ? '-' : dateText(time)),
         MEMBER: ({ status }) => status,
         COUNTS: ({ counted }) => (counted ? 'yes' : 'no'),
@@ -390,7 +394,7 @@ export const queries: readonly Command[] = [
     usage: 'watch [pattern]',
     help: 'Shows changes of the cluster state as they happen. When the node stops, it waits until the node is back.',
     options: {
-      '--channel <event>': 'device_state, mwi or shared_db (default: all)',
+      '--channel <event>': `${channelChoices} (default: all)`,
       '--json': 'print one JSON object on each line',
     },
     examples: ["watch 'PJSIP/*'"],
@@ -559,7 +563,7 @@ function historyText({ since, events }: History, output: Output): string[] {
 
 function eventText(event: ChangeEvent | EntryEvent, output: Output): string {
   const time = timeText(event.timestamp)
-  const text = (value: unknown): string => paint(output, valueText(value))
+  const text = (value: unknown): string => paint(output, valueText(event.channel, value))
   if (event.type === 'entry') return `${time}  ${event.entityName} reports ${text(event.value)}`
   return `${time}  ${event.key}: ${text(event.before)} -> ${text(event.after)} by ${event.byName}`
 }

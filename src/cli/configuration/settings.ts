@@ -9,6 +9,7 @@ import type { Address, AsteriskSettings } from '../../asterisk/settings.ts'
 import { parseAddress, parseListen, parsePeer } from '../../cluster/network/address.ts'
 import { logLevels } from '../../cluster/environment.ts'
 import { readSecretFile, unquoted } from '../../control/text-file.ts'
+import { eventNames } from '../../model/built-in-channels.ts'
 import { deviceName } from '../../model/device-name.ts'
 import { parseEntityId } from '../../model/entity-id.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
@@ -113,14 +114,14 @@ export const table = {
     ),
     publishEvent: words(
       'EVENT',
-      'device_state, mwi',
-      word('device_state', 'mwi'),
+      eventNames.join(', '),
+      word(...eventNames),
       'What this node publishes. The lines of an old ais.conf or res_corosync.conf work as they are.',
     ),
     subscribeEvent: words(
       'EVENT',
-      'device_state, mwi',
-      word('device_state', 'mwi'),
+      eventNames.join(', '),
+      word(...eventNames),
       'What this node subscribes to. If the file sets only one of the two, the other one is empty.',
     ),
     heartbeatMs: one(
@@ -169,7 +170,7 @@ export const table = {
     channel: words(
       'EVENT',
       'device_state',
-      word('device_state', 'mwi'),
+      word(...eventNames),
       'The events that run the hook: device_state, mwi or both.',
     ),
     pattern: words(

@@ -14,6 +14,8 @@ import { createNode, type Node } from '../../cluster/node.ts'
 import { isStoreOf01 } from '../../cluster/storage/storage-0.1.ts'
 import { connectionsFact } from '../../control/inspection/connections.ts'
 import type { ControlServer } from '../../control/server.ts'
+import { builtInChannels, builtInNames } from '../../model/built-in-channels.ts'
+import type { ChannelRole } from '../../model/channel.ts'
 import {
   faultsError,
   readConfiguration,
@@ -98,11 +100,6 @@ class Service {
       ({ name, source }) => name === 'data_dir' && source === 'default',
     )
     const keepsEntityId = isStoreOf01(join(general.dataDir, 'store'))
-    const events = (['device_state', 'mwi'] as const).map((channel) => ({
-      channel,
-      publish: general.publishEvent.includes(channel),
-      subscribe: general.subscribeEvent.includes(channel),
-    }))
     const node = (this.#node = createNode({
       cluster: general.cluster,
       name: general.name,
@@ -112,7 +109,7 @@ class Service {
         general.entityId ??
         (usesDefaultDirectory && !keepsEntityId ? interfaceEntityId() : undefined),
       dataDirectory: general.dataDir,
-      channels: [...events.filter(({ publish, subscribe }) => publish || subscribe), 'shared_db'],
+      channels: channelRoles(general),
       latestDevices: reducers.latest,
       listen: general.listen,
       peers: general.peer,
@@ -173,7 +170,7 @@ class Service {
     node.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
       if (!this.#logger.isLevelEnabled('debug')) return
       log.debug(
-        `${key}: ${valueText(before)} -> ${valueText(after)}. ${node.explain(channel, key).rule}`,
+        `${key}: ${valueText(channel, before)} -> ${valueText(channel, after)}. ${node.explain(channel, key).rule}`,
       )
     })
     log.info(`this node listens on ${this.#ports().join(', ')}`)
@@ -248,6 +245,19 @@ class Service {
       this.#log.error(`the configuration stays as it was: ${(error as Error).message}`)
     }
   }
+}
+
+/** The settings choose the events of a node. It always takes part in the other channels. */
+function channelRoles({ publishEvent, subscribeEvent }: Settings['general']): ChannelRole[] {
+  const roles = builtInNames.map((channel) => {
+    const { isEvent } = builtInChannels[channel]
+    return {
+      channel,
+      publish: !isEvent || publishEvent.includes(channel),
+      subscribe: !isEvent || subscribeEvent.includes(channel),
+    }
+  })
+  return roles.filter(({ publish, subscribe }) => publish || subscribe)
 }
 
 /** Where other machines reach the page. Undefined if they do not. */
