@@ -9,22 +9,19 @@ import { Type, type TObject } from 'typebox'
 import type { Log } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { apiRoot, apiVersion } from './client/client.ts'
-import { bulkRoutes, databaseRoutes } from './routes/database.ts'
 import { metricsRoute } from './metrics/metrics.ts'
-import {
-  clusterRoutes,
-  deviceStateRoutes,
-  eventRoute,
-  healthRoutes,
-  mailboxRoutes,
-  nodeRoutes,
-  notFound,
-  type App,
-  type Sources,
-} from './routes/route.ts'
-import type { Problem } from './schemas.ts'
-import { serverRoutes } from './routes/members.ts'
+import { channelRoutes } from './routes/channels.ts'
+import { bulkRoutes, databaseRoutes } from './routes/database.ts'
+import { deviceStateRoutes } from './routes/device-states.ts'
+import { eventRoute } from './routes/events.ts'
+import { healthRoutes } from './routes/health.ts'
+import { hintRoutes } from './routes/hints.ts'
+import { mailboxRoutes } from './routes/mailboxes.ts'
+import { memberRoutes } from './routes/members.ts'
+import { nodeRoutes } from './routes/node.ts'
+import { notFound, type App, type Sources } from './routes/route.ts'
 import { whereRoutes } from './routes/where.ts'
+import type { Problem } from './schemas.ts'
 
 /**
  * Every request but an import is small: a name has at most 512 bytes, and each of them can be
@@ -148,13 +145,21 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
     return isFromDialplan(request) ? reply.send() : reply.type(problemType).send(found)
   })
 
-  for (const add of [nodeRoutes, clusterRoutes, deviceStateRoutes, mailboxRoutes, eventRoute]) {
+  const resources = [
+    nodeRoutes,
+    hintRoutes,
+    memberRoutes,
+    channelRoutes,
+    deviceStateRoutes,
+    mailboxRoutes,
+    eventRoute,
+  ]
+  for (const add of resources) {
     await app.register(async (api: App) => add(api, sources), { prefix: apiRoot })
   }
   whereRoutes(app, sources)
   databaseRoutes(app, sources)
   bulkRoutes(app, sources)
-  serverRoutes(app, sources)
   healthRoutes(app, sources)
   metricsRoute(app, sources)
   app.get(`${apiRoot}/openapi.json`, { schema: { hide: true } }, async (_request, reply) => {

@@ -1,47 +1,85 @@
-/** The HTTP routes about one server. */
+/** The routes about the servers of the cluster: `/members`, `/check`, `/roundTrips`. */
 import { Type } from 'typebox'
-import { apiRoot } from '../client/client.ts'
+import type { Node } from '../../cluster/node.ts'
+import { connectionsOf } from '../inspection/connections.ts'
+import { leftoverNotes } from '../inspection/leftovers.ts'
+import { sameNumberNote } from '../inspection/same-number.ts'
+import * as schemas from '../schemas.ts'
+import { listOf } from '../schemas.ts'
+import { isListed } from './channels.ts'
 import { about, notFound, pathEnd, type App, type Sources } from './route.ts'
-import { EntryView, listOf } from '../schemas.ts'
 
-/** What each server reports, also one that is dead, and how to forget a server. */
-export function serverRoutes(app: App, { node }: Sources): void {
-  const search = {
-    querystring: Type.Object({
-      channel: Type.String({ default: 'device_state' }),
-      pattern: Type.String({ default: '*', description: '`*` matches any string.' }),
-      server: Type.Optional(
-        Type.String({
-          description: 'Its name or entity ID. If it is dead, these are its last known states.',
-        }),
-      ),
-    }),
-  }
+/** A check waits so long for other members, or as long as a far one can be silent. */
+const checkMaxMs = 10_000
+
+export function memberRoutes(app: App, { node }: Sources): void {
   app.get(
-    `${apiRoot}/entries`,
-    about('listEntries', 'What each server reports', listOf(EntryView), search),
-    ({ query: { channel, pattern, server } }) => {
-      const isKnown =
-        server === undefined ||
-        node.members().some(({ name, entity }) => isEqual(name, server) || isEqual(entity, server))
-      if (!isKnown) throw notFound(`there is no server ${server}`)
-      return [...node.entries(channel, pattern, { server })].sort((a, b) =>
-        a.key < b.key ? -1 : Number(a.key > b.key),
-      )
-    },
+    '/members',
+    about('listMembers', 'All servers of the cluster', listOf(schemas.Member)),
+    () => membersOf(node),
   )
-  const about204 = about(
+
+  const forget = about(
     'forgetServer',
     'Removes a decommissioned server from the member lists of all nodes, and deletes the mailboxes that only it reported',
     Type.Null(),
-    {
-      params: pathEnd('The name or entity ID of a server that is dead or has left'),
-    },
+    { params: pathEnd('The name or entity ID of a server that is dead or has left') },
   )
-  app.delete(`${apiRoot}/members/*`, about204, async ({ params: { '*': server } }) => {
+
+  app.delete('/members/*', forget, async ({ params: { '*': server } }) => {
     if (await node.forget(server)) return null
     throw notFound(`there is no server ${server}`)
   })
+
+  app.get(
+    '/check',
+    about('check', 'Compares this node with all other servers', schemas.Check),
+    () => check(node),
+  )
+
+  const changes = { querystring: Type.Object({ changes: Type.Integer({ default: 20 }) }) }
+  app.post(
+    '/roundTrips',
+    about(
+      'timeRoundTrips',
+      'Measures how long changes take to each server',
+      schemas.RoundTrips,
+      changes,
+    ),
+    ({ query }, reply) => {
+      const gone = new AbortController()
+      reply.raw.once('close', () => gone.abort())
+      return node.roundTrips({ changes: query.changes, signal: gone.signal })
+    },
+  )
 }
 
-const isEqual = (a: string, b: string): boolean => a.toLowerCase() === b.toLowerCase()
+function membersOf(node: Node): schemas.Member[] {
+  const members = node.members()
+  return members.map((view) => {
+    const { facts, roundTripMs = null, ...member } = view
+    const { version = null, page = null, asterisk } = facts
+    return {
+      ...member,
+      channels: member.channels.filter(({ channel }) => isListed(node, channel)),
+      roundTripMs,
+      version,
+      page,
+      asterisk: asterisk === 'connected' || asterisk === 'silent' ? asterisk : null,
+      connections: connectionsOf(view, members),
+    }
+  })
+}
+
+async function check(node: Node): Promise<schemas.Check> {
+  const far = node.members().filter(({ distance }) => distance === 'far')
+  const waitMs = Math.max(checkMaxMs, ...far.map(({ silenceMaxMs }) => silenceMaxMs))
+  const report = await node.check({ signal: AbortSignal.timeout(waitMs) })
+
+  const hasDevices = node
+    .channels()
+    .some((role) => role.channel === 'device_state' && role.subscribe)
+  const note = hasDevices ? sameNumberNote(node.entries('device_state'), node.members()) : undefined
+  const notes = [note, ...leftoverNotes(node)].filter((each) => each !== undefined)
+  return { ...report, notes }
+}

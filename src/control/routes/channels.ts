@@ -1,0 +1,101 @@
+/** The routes that read any channel: `/channels`, `/entries`, `/explain`, `/history`. */
+import { Type } from 'typebox'
+import type { Node } from '../../cluster/node.ts'
+import { builtInChannel } from '../../model/built-in-channels.ts'
+import { leftoverNotes } from '../inspection/leftovers.ts'
+import { sameNumberNote } from '../inspection/same-number.ts'
+import * as schemas from '../schemas.ts'
+import { listOf } from '../schemas.ts'
+import { about, keyOf, notFound, pathEnd, type App, type Sources } from './route.ts'
+
+/**
+ * Every node has the built-in channels that are not events of Asterisk. They are listed only where
+ * they have keys, so that other clusters get the answers that their scripts know.
+ */
+export function isListed(node: Node, channel: string): boolean {
+  const isAlwaysOpen = builtInChannel(channel)?.isEvent === false
+  return !isAlwaysOpen || node.channels().some((own) => own.channel === channel && own.keys > 0)
+}
+
+export function channelRoutes(app: App, { node, history }: Sources): void {
+  const params = pathEnd('The device, mailbox or other key')
+  const channel = Type.String({ default: 'device_state' })
+
+  app.get(
+    '/channels',
+    about('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)),
+    () => node.channels().filter((view) => isListed(node, view.channel)),
+  )
+
+  const search = {
+    querystring: Type.Object({
+      channel,
+      pattern: Type.String({ default: '*', description: '`*` matches any string.' }),
+      server: Type.Optional(
+        Type.String({
+          description: 'Its name or entity ID. If it is dead, these are its last known states.',
+        }),
+      ),
+    }),
+  }
+  app.get(
+    '/entries',
+    about('listEntries', 'What each server reports', listOf(schemas.EntryView), search),
+    ({ query: { channel, pattern, server } }) => {
+      if (server !== undefined && !isMember(node, server))
+        throw notFound(`there is no server ${server}`)
+      return [...node.entries(channel, pattern, { server })].sort((a, b) =>
+        a.key < b.key ? -1 : Number(a.key > b.key),
+      )
+    },
+  )
+
+  const key = { params, querystring: Type.Object({ channel }) }
+  app.get(
+    '/explain/*',
+    about(
+      'explain',
+      'What each server reports for a key, and which rule decided',
+      schemas.Explanation,
+      key,
+    ),
+    ({ params, query }) => explain(node, query.channel, keyOf(node, query.channel, params['*'])),
+  )
+
+  const past = {
+    params,
+    querystring: Type.Object({
+      channel,
+      since: Type.Optional(Type.String({ format: 'date-time' })),
+    }),
+  }
+  app.get(
+    '/history/*',
+    about('getHistory', 'What each server reported for a key, and when', schemas.History, past),
+    ({ params, query }) => {
+      const name = keyOf(node, query.channel, params['*'])
+      // Throws if this node does not subscribe to the channel.
+      node.get(query.channel, name)
+      return history.of(
+        query.channel,
+        name,
+        query.since === undefined ? 0 : Date.parse(query.since),
+      )
+    },
+  )
+}
+
+function isMember(node: Node, server: string): boolean {
+  const names = node.members().flatMap(({ name, entity }) => [name, entity])
+  return names.some((name) => name.toLowerCase() === server.toLowerCase())
+}
+
+function explain(node: Node, channel: string, key: string): schemas.Explanation {
+  const explanation = node.explain(channel, key)
+  const note =
+    channel === 'device_state' ? sameNumberNote(explanation.entries, node.members()) : undefined
+  const sentences = [explanation.rule, note, ...leftoverNotes(node, explanation.key)]
+
+  const rule = sentences.filter((sentence) => sentence !== undefined).join(' ')
+  return { ...explanation, rule, value: explanation.value ?? null }
+}

@@ -1,0 +1,81 @@
+/** Asterisk's `/deviceStates`: reads the cluster state, and writes what this server reports. */
+import { Type } from 'typebox'
+import { deviceName } from '../../model/device-name.ts'
+import { parseDeviceState } from '../../model/device-state.ts'
+import * as schemas from '../schemas.ts'
+import { listOf } from '../schemas.ts'
+import { about, does, keyOf, notFound, pathEnd, type App, type Sources } from './route.ts'
+
+export function deviceStateRoutes(app: App, { node }: Sources): void {
+  const params = pathEnd('The device, such as `Custom:night`')
+  const search = {
+    querystring: Type.Object({
+      pattern: Type.Optional(Type.String({ description: '`*` matches any string.' })),
+    }),
+  }
+  const value = {
+    params,
+    querystring: Type.Object({
+      deviceState: Type.String({ description: 'Such as INUSE, in any case.' }),
+      ttlMs: schemas.ttlMs,
+    }),
+  }
+  app.get(
+    '/deviceStates',
+    about(
+      'listDeviceStates',
+      'The cluster state of all devices',
+      listOf(schemas.DeviceState),
+      search,
+    ),
+    ({ query: { pattern = '*' } }) => {
+      const written = node.list('device_state', pattern)
+      const found = written.length > 0 ? written : node.list('device_state', deviceName(pattern))
+      return found.map(({ key, value }) => ({ name: key, state: value }))
+    },
+  )
+
+  app.get(
+    '/deviceStates/*',
+    about('getDeviceState', 'The cluster state of a device', schemas.DeviceState, { params }),
+    ({ params }) => {
+      const name = keyOf(node, 'device_state', params['*'])
+      // As in Asterisk, a device that no live server reports is INVALID.
+      return { name, state: node.get('device_state', name) ?? 'INVALID' }
+    },
+  )
+
+  app.put(
+    '/deviceStates/*',
+    does('setDeviceState', 'Sets what this server reports for a device', value),
+    async ({ params, query }, reply) => {
+      const name = deviceName(params['*'])
+      await node.set('device_state', name, parseDeviceState(query.deviceState), {
+        ttlMs: query.ttlMs,
+      })
+      // An earlier release can have kept the device as it was typed.
+      if (name !== params['*']) await node.unset('device_state', params['*'])
+      return reply.code(204).send(null)
+    },
+  )
+
+  app.delete(
+    '/deviceStates/*',
+    does(
+      'unsetDeviceState',
+      'Withdraws what this server reports for a device. Under `latest`, deletes its state on all servers',
+      {
+        params,
+      },
+    ),
+    async ({ params }, reply) => {
+      const found = await Promise.all(
+        [...new Set([deviceName(params['*']), params['*']])].map((name) =>
+          node.unset('device_state', name),
+        ),
+      )
+      if (found.includes(true)) return reply.code(204).send(null)
+      throw notFound(`this server does not report the device ${params['*']}`)
+    },
+  )
+}

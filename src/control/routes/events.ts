@@ -1,0 +1,87 @@
+/** `/events`: what happens, as server-sent events. */
+import type { Readable } from 'node:stream'
+import { Type } from 'typebox'
+import { invalid } from '../../model/error.ts'
+import * as schemas from '../schemas.ts'
+import { failure, type App, type Sources } from './route.ts'
+
+export function eventRoute(app: App, { streams }: Sources): void {
+  const querystring = Type.Object({
+    types: Type.String({
+      default: 'change,member,alarm',
+      description: `Any of ${schemas.eventTypes.join(', ')}, with commas between.`,
+    }),
+    channel: Type.Optional(Type.String({ description: 'Default: all channels.' })),
+    pattern: Type.String({
+      default: '*',
+      description: 'Only keys that match. `*` matches any string.',
+    }),
+    snapshot: Type.Boolean({
+      default: false,
+      description: 'Whether the cluster state comes first.',
+    }),
+    gatherMs: Type.Integer({
+      default: 8,
+      minimum: 0,
+      maximum: 1000,
+      description: 'Events within this time are sent together.',
+    }),
+    lastEventId: Type.Optional(
+      Type.String({ maxLength: 64, description: 'The same as the header Last-Event-ID.' }),
+    ),
+    past: Type.Integer({
+      default: 0,
+      minimum: 0,
+      maximum: 1000,
+      description: 'Begin with so many events that happened before.',
+    }),
+    reader: Type.Optional(
+      Type.String({
+        maxLength: 64,
+        description:
+          'Identifies the client. Of the streams with the same string, only the newest 4 stay open.',
+      }),
+    ),
+  })
+  const summary =
+    'Server-sent events until the node stops: change, entry, member, alarm, snapshot, reset, end. With the ID of the last event that it has ' +
+    'seen, a reader gets what it missed, or `reset` and the cluster state'
+  const event = Type.Union([
+    schemas.ChangeEvent,
+    schemas.EntryEvent,
+    schemas.MemberEvent,
+    schemas.AlarmEvent,
+  ])
+  const stream = {
+    description:
+      'The `data` of each event is JSON. It has this shape for change, entry, member and alarm.',
+    content: { 'text/event-stream': { schema: Type.Unsafe<Readable>(event) } },
+  }
+  app.get(
+    '/events',
+    {
+      schema: {
+        operationId: 'getEvents',
+        summary,
+        querystring,
+        response: { 200: stream, default: failure },
+      },
+      exposeHeadRoute: false,
+    },
+    async ({ query, headers }, reply) => {
+      const types = new Set(query.types.split(',').map(parseEventType))
+      const header = headers['last-event-id']
+      const lastEventId = query.lastEventId ?? (typeof header === 'string' ? header : undefined)
+      reply.type('text/event-stream; charset=utf-8').header('x-accel-buffering', 'no')
+      return reply.send(streams.open({ ...query, types, lastEventId }, reply.raw))
+    },
+  )
+}
+
+function parseEventType(text: string): schemas.EventType {
+  const type = schemas.eventTypes.find((known) => known === text)
+  if (type !== undefined) return type
+  throw invalid(
+    `"${text.slice(0, 40)}" is not a type of event: use ${schemas.eventTypes.join(', ')}`,
+  )
+}
