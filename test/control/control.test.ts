@@ -197,18 +197,28 @@ test('a reader that returns gets the events that it missed, or all states if the
   expect(beginning).not.toContain('id: ')
 })
 
-test('a stream that waits for one device is kept open while others change', async () => {
+test('a stream that waits for one device is kept open while others change', async (t) => {
   const clock: Clock = {
     ...systemClock,
     now: () => 50 * performance.now(),
     after: (ms, task) => systemClock.after(ms / 50, task),
   }
   await using busy = await ServedNode.start('busy', [alpha, beta], { clock })
-  const changes = setInterval(() => void busy.node.set('device_state', 'Custom:busy', 'INUSE'), 50)
+  let count = 0
+  const change = (): void => void busy.node.set('device_state', `Custom:busy${count++}`, 'INUSE')
+  const changes = setInterval(change, 50)
+  t.onTestFinished(() => clearInterval(changes))
+
   const { body } = await fetch(`${busy.url}/api/v1/events?pattern=Custom:quiet`)
-  let parts = 0
-  for await (const _ of body!) if (++parts === 4) break
+  let read = ''
+  for await (const part of body!) {
+    read += Buffer.from(part).toString()
+    if (read.split('\n\n').length > 4) break
+  }
   clearInterval(changes)
+
+  // Lines without an event keep proxies from closing the connection.
+  expect(read).toMatch(/^retry: 1000\n(id: \S+\n\n){4,}$/)
 })
 
 test('event streams end with the event `end` when the node stops', async () => {
