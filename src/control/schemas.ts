@@ -99,12 +99,16 @@ export const ttlMs = Type.Optional(
 )
 
 const MemberStatus = Type.Enum(['self', 'alive', 'suspect', 'dead', 'left'])
+const reason = Type.Optional(
+  Type.String({ description: 'Why the member is suspect or dead, such as "its port is closed".' }),
+)
 
 export const Member = shape('Member', {
   entity: text,
   name: text,
   peer: text,
   status: MemberStatus,
+  reason,
   standby: Type.Optional(
     Type.Boolean({ description: 'Whether its node stands by, because its Asterisk does not run.' }),
   ),
@@ -271,6 +275,7 @@ export const MemberEvent = shape('MemberEvent', {
   name: text,
   from: orNull(MemberStatus),
   to: MemberStatus,
+  reason,
 })
 export type MemberEvent = Static<typeof MemberEvent>
 
@@ -279,6 +284,9 @@ export const AlarmEvent = shape('AlarmEvent', {
   timestamp: time,
   kind: text,
   entity: text,
+  subject: Type.Optional(
+    Type.String({ description: 'What the alarm is about. It tells alarms of one kind apart.' }),
+  ),
   sentence: text,
   phase: Type.Enum(['begun', 'over']),
 })
