@@ -229,17 +229,19 @@ export const commands: readonly Command[] = [
  * configuration.
  */
 function tokenFaults({ general }: Settings, views: readonly SettingView[]): Finding[] {
-  try {
-    if (general.httpTokenFile !== undefined) readTokenFile(general.httpTokenFile)
-    return []
-  } catch (error) {
-    return [
-      {
-        source: views.find(({ name }) => name === 'http_token_file')!.source,
-        sentence: (error as Error).message,
-      },
-    ]
+  const files = {
+    http_token_file: general.httpTokenFile,
+    http_read_token_file: general.httpReadTokenFile,
   }
+  return Object.entries(files).flatMap(([setting, file]) => {
+    try {
+      if (file !== undefined) readTokenFile(file)
+      return []
+    } catch (error) {
+      const { source } = views.find(({ name }) => name === setting)!
+      return { source, sentence: (error as Error).message }
+    }
+  })
 }
 
 /** A node also runs with a hook that cannot be started. */

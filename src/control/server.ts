@@ -12,12 +12,13 @@ import type { AddressInfo, ListenOptions } from 'node:net'
 import { pause, systemClock, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
-import { readToken, refusalOf, type HttpOptions } from './access.ts'
+import { authorise, readTokens, type HttpOptions, type Tokens } from './access.ts'
 import { createApp, isFromDialplan, problemType, requestMaxBytes } from './app.ts'
 import { socketPath } from './client/client.ts'
 import { EventStreams } from './events/streams.ts'
 import { History } from './events/history.ts'
 import type { Program } from './routes/route.ts'
+import type { Problem } from './schemas.ts'
 
 export interface ControlOptions extends Program {
   readonly log: Log
@@ -38,7 +39,7 @@ const farewellMs = 100
 interface TcpServer {
   readonly server: Server
   readonly options: HttpOptions
-  token: string | undefined
+  tokens: Tokens
 }
 
 /**
@@ -107,27 +108,27 @@ export class ControlServer {
   }
 
   /**
-   * Replaces host, port and token while the node runs. Undefined: the unix socket only. If it
+   * Replaces host, port and tokens while the node runs. Undefined: the unix socket only. If it
    * rejects, nothing changed.
    */
   async useHttp(options: HttpOptions | undefined): Promise<void> {
     const before = this.#tcp
-    const token = options && (await readToken(options))
+    const tokens: Tokens = options === undefined ? new Map() : readTokens(options)
     if (
       before !== undefined &&
       before.options.host === options?.host &&
       before.options.port === options.port
     ) {
-      before.token = token
+      before.tokens = tokens
       return
     }
     // The old address can contain the new one, so it must be free first.
     if (before !== undefined) await close(before.server)
     this.#tcp = undefined
     try {
-      if (options !== undefined) this.#tcp = await this.#listenOnTcp(options, token)
+      if (options !== undefined) this.#tcp = await this.#listenOnTcp(options, tokens)
     } catch (error) {
-      if (before !== undefined) this.#tcp = await this.#listenOnTcp(before.options, before.token)
+      if (before !== undefined) this.#tcp = await this.#listenOnTcp(before.options, before.tokens)
       throw error
     }
   }
@@ -141,39 +142,43 @@ export class ControlServer {
     await Promise.all(servers.map(close))
   }
 
-  async #listenOnTcp(options: HttpOptions, token: string | undefined): Promise<TcpServer> {
+  async #listenOnTcp(options: HttpOptions, tokens: Tokens): Promise<TcpServer> {
     const { host, port } = options
     const server = await listen(
-      (request, response) => this.#answerIfAllowed(request, response, tcp.token),
+      (request, response) => this.#answerIfAllowed(request, response, tcp.tokens),
       { host, port },
       'address-unusable',
     )
-    const tcp: TcpServer = { server, options, token }
+    const tcp: TcpServer = { server, options, tokens }
     return tcp
   }
 
-  #answerIfAllowed(
-    request: IncomingMessage,
-    response: ServerResponse,
-    token: string | undefined,
-  ): void {
-    const refusal = refusalOf(request, token)
-    if (refusal === undefined) return this.#answer(request, response)
+  #answerIfAllowed(request: IncomingMessage, response: ServerResponse, tokens: Tokens): void {
+    const verdict = authorise(request, tokens)
+    if (typeof verdict === 'string') {
+      // The page reads this header, and offers no changes to a read-only token.
+      response.setHeader('lampfield-access', verdict)
+      this.#answer(request, response)
+      return
+    }
+
     this.#refused += 1
-    // A line for each: Chromium shows no dialog when both are in one. The open page asks in the
-    // background, where a dialog would disturb.
-    const isBackground = request.headers['x-requested-with'] !== undefined
-    if (refusal.status === 401)
-      response.setHeader(
-        'www-authenticate',
-        isBackground ? 'Bearer' : ['Basic realm="lampfield", charset="UTF-8"', 'Bearer'],
-      )
-    if (isFromDialplan(request)) response.writeHead(refusal.status, { connection: 'close' }).end()
-    else
-      response
-        .writeHead(refusal.status, { 'content-type': problemType, connection: 'close' })
-        .end(JSON.stringify(refusal))
+    // A client that is still sending an import would see a broken connection, and not the reason.
+    request.resume().once('end', () => refuse(request, response, verdict))
   }
+}
+
+function refuse(request: IncomingMessage, response: ServerResponse, refusal: Problem): void {
+  // Each scheme has a header line, because Chromium shows no dialog when both are in one. The open
+  // page asks in the background, where a dialog would disturb.
+  const isBackground = request.headers['x-requested-with'] !== undefined
+  const schemes = isBackground ? 'Bearer' : ['Basic realm="lampfield", charset="UTF-8"', 'Bearer']
+  if (refusal.status === 401) response.setHeader('www-authenticate', schemes)
+
+  response.setHeader('connection', 'close')
+  if (isFromDialplan(request)) response.writeHead(refusal.status).end()
+  else
+    response.writeHead(refusal.status, { 'content-type': problemType }).end(JSON.stringify(refusal))
 }
 
 async function listen(

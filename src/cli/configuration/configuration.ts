@@ -229,7 +229,7 @@ function checkTogether(
   }
   const isPublic = general.http !== undefined && !/^(127\.|::1$)/.test(general.http.host)
   check(
-    isPublic && general.httpTokenFile === undefined,
+    isPublic && (general.httpTokenFile ?? general.httpReadTokenFile) === undefined,
     'http',
     'other machines can reach this address: set http_token_file, or use 127.0.0.1',
   )

@@ -106,6 +106,12 @@ export const table = {
       unless('none', path),
       'A file with the token that HTTP clients must send. Browsers ask for it as a password. Only its owner and its group may have access to the file.',
     ),
+    httpReadTokenFile: one(
+      'FILE',
+      'none',
+      unless('none', path),
+      'A file with a second token that can only read, for Prometheus or a wall display. Without http_token_file, HTTP is read-only.',
+    ),
     pageUrl: one(
       'URL',
       'none',

@@ -40,7 +40,7 @@ const meetMaxMs = 1000
 const handOverMs = 3000
 
 /** What takes effect when the configuration is read again. All other settings need a restart. */
-const liveSettings = /^(peer|http|http_token_file|page_url|log_level|hints\..*|hooks\..*)$/
+const liveSettings = /^(peer|http|http_(read_)?token_file|page_url|log_level|hints\..*|hooks\..*)$/
 
 /** Runs a node until the process is told to stop. */
 export async function runNode(flags: Flags, terminal: Terminal, version: string): Promise<void> {
@@ -272,5 +272,7 @@ function pageAddress(url: string | undefined, addresses: readonly string[]): str
 const isConnected = (node: Node): boolean =>
   node.members().some(({ status, connected }) => status === 'alive' && connected)
 
-const httpOptions = ({ general: { http, httpTokenFile } }: Settings) =>
-  http === undefined ? undefined : { ...http, tokenFile: httpTokenFile }
+const httpOptions = ({ general: { http, httpTokenFile, httpReadTokenFile } }: Settings) =>
+  http === undefined
+    ? undefined
+    : { ...http, tokenFile: httpTokenFile, readTokenFile: httpReadTokenFile }

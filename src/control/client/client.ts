@@ -9,6 +9,7 @@ import { textMaxLength } from '../../model/database.ts'
 import { invalid, LampfieldError, type ErrorCode } from '../../model/error.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import { nameMaxBytes } from '../../model/name.ts'
+import { pathOf } from './path.ts'
 import { refusal, requestRemote, unreachable, type RemoteNode } from './remote.ts'
 import type {
   Channel,
@@ -129,7 +130,7 @@ export class ControlClient {
     this.#ask('/logLevel', { method: 'PUT', query: { level } })
 
   /** The servers where a device can be reached now, the best one first. */
-  where = (device: string): Promise<Place[]> => this.#ask(`/where/${encodeURIComponent(device)}`)
+  where = (device: string): Promise<Place[]> => this.#ask(`/where/${pathOf(device)}`)
 
   /** What a server reports, or what it reported last if it is dead. By its name or entity ID. */
   entries = (server: string, pattern?: string): Promise<EntryView[]> =>
@@ -138,8 +139,7 @@ export class ControlClient {
    * Drops a server that is dead or has left from the lists of all nodes. False if there is none of
    * this name.
    */
-  forget = (server: string): Promise<boolean> =>
-    this.#remove(`/members/${encodeURIComponent(server)}`)
+  forget = (server: string): Promise<boolean> => this.#remove(`/members/${pathOf(server)}`)
 
   /**
    * Changes a device of its own so many times, and measures how long each change takes to every
@@ -153,35 +153,34 @@ export class ControlClient {
     })
 
   explain = (channel: string, key: string): Promise<Explanation> =>
-    this.#ask(`/explain/${encodeURIComponent(key)}`, { query: { channel } })
+    this.#ask(`/explain/${pathOf(key)}`, { query: { channel } })
 
   /** What the servers reported for the key since a time. Default: all that the node still knows. */
   history = (channel: string, key: string, since?: Date): Promise<History> =>
-    this.#ask(`/history/${encodeURIComponent(key)}`, {
+    this.#ask(`/history/${pathOf(key)}`, {
       query: { channel, since: since?.toISOString() },
     })
 
   deviceStates = (pattern?: string): Promise<DeviceState[]> =>
     this.#ask('/deviceStates', { query: { pattern } })
-  deviceState = (name: string): Promise<DeviceState> =>
-    this.#ask(`/deviceStates/${encodeURIComponent(name)}`)
+  deviceState = (name: string): Promise<DeviceState> => this.#ask(`/deviceStates/${pathOf(name)}`)
   setDeviceState = (name: string, deviceState: State, ttlMs?: number): Promise<void> =>
-    this.#ask(`/deviceStates/${encodeURIComponent(name)}`, {
+    this.#ask(`/deviceStates/${pathOf(name)}`, {
       method: 'PUT',
       query: { deviceState, ttlMs },
     })
   /** False if this server had not set the device. */
   unsetDeviceState = (name: string): Promise<boolean> =>
-    this.#remove(`/deviceStates/${encodeURIComponent(name)}`)
+    this.#remove(`/deviceStates/${pathOf(name)}`)
 
   values = (family?: string): Promise<DatabaseValue[]> => this.#ask('/db', { query: { family } })
   /** Undefined if there is no such key. */
   value = (key: string): Promise<DatabaseValue | undefined> =>
-    this.#ask<DatabaseValue>(`/db/${encodeURIComponent(key)}`).catch(ifNotFound(undefined))
+    this.#ask<DatabaseValue>(`/db/${pathOf(key)}`).catch(ifNotFound(undefined))
   putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
-    this.#ask(`/db/${encodeURIComponent(key)}`, { method: 'PUT', query: { value, ttlMs } })
+    this.#ask(`/db/${pathOf(key)}`, { method: 'PUT', query: { value, ttlMs } })
   /** False if there was no such key. */
-  deleteValue = (key: string): Promise<boolean> => this.#remove(`/db/${encodeURIComponent(key)}`)
+  deleteValue = (key: string): Promise<boolean> => this.#remove(`/db/${pathOf(key)}`)
   /** Writes nothing if the node refuses one of the values. Resolves with the last progress. */
   importValues = (
     values: readonly DatabaseValue[],
@@ -193,15 +192,14 @@ export class ControlClient {
   mailboxes = (): Promise<Mailbox[]> => this.#ask('/mailboxes')
   /** Undefined if no live server reports the mailbox. */
   mailbox = (name: string): Promise<Mailbox | undefined> =>
-    this.#ask<Mailbox>(`/mailboxes/${encodeURIComponent(name)}`).catch(ifNotFound(undefined))
+    this.#ask<Mailbox>(`/mailboxes/${pathOf(name)}`).catch(ifNotFound(undefined))
   setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>
-    this.#ask(`/mailboxes/${encodeURIComponent(name)}`, {
+    this.#ask(`/mailboxes/${pathOf(name)}`, {
       method: 'PUT',
       query: { newMessages, oldMessages },
     })
   /** Deletes a mailbox on all servers. False if no server had set it. */
-  unsetMailbox = (name: string): Promise<boolean> =>
-    this.#remove(`/mailboxes/${encodeURIComponent(name)}`)
+  unsetMailbox = (name: string): Promise<boolean> => this.#remove(`/mailboxes/${pathOf(name)}`)
 
   /**
    * Subscribes. When the promise resolves, no later event is missed. The events finish after `end`
@@ -321,8 +319,8 @@ export class ControlClient {
       outgoing.on('error', (error) => reject(this.#unreachable(error)))
       outgoing.on('response', (response) => {
         const { statusCode, headers } = response
-        // A server without a token refuses some requests before it looks at their path, and says
-        // why.
+        // The node refuses a foreign origin or a write with a read-only token before it looks at
+        // the path, and says why.
         const isAnswer =
           headers['lampfield-api'] === apiVersion ||
           (statusCode === 403 &&

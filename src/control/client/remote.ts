@@ -47,13 +47,30 @@ export function unreachable(
   return new LampfieldError('not-running', `${url.origin} ${sentence}`)
 }
 
-/** An answer that comes from in front of the routes, or from another program. */
+/** An answer that comes from in front of the routes: from a proxy, or from another program. */
 export function refusal({ url, token }: RemoteNode, status: number | undefined): LampfieldError {
-  if (status !== 401)
-    return invalid(
-      `no node of Lampfield answers at ${url.href} (HTTP ${status}): use the address of its page`,
-    )
-  return invalid(
-    `${url.origin} ${token === undefined ? 'asks for a token: give its token file with --token-file' : 'has another token than this file'}`,
-  )
+  const proxy = `the reverse proxy at ${url.origin}`
+  switch (status) {
+    case 401:
+      return invalid(
+        token === undefined
+          ? `${url.origin} asks for a token: give its token file with --token-file`
+          : `${url.origin} has another token than this file`,
+      )
+    case 413:
+      return invalid(
+        `${proxy} refuses a request of this size (HTTP 413): raise client_max_body_size in nginx, or LimitRequestBody in Apache`,
+      )
+    case 502:
+    case 503:
+    case 504:
+      return new LampfieldError(
+        'not-running',
+        `${proxy} gets no answer from its node (HTTP ${status}): check that the node runs, and that the proxy has the address of its setting http`,
+      )
+    default:
+      return invalid(
+        `no node of Lampfield answers at ${url.href} (HTTP ${status}): use the address of its page`,
+      )
+  }
 }

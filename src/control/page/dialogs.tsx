@@ -1,6 +1,7 @@
 /** The dialogs of the page, such as the explanation of a lamp. */
 import type { ComponentChildren, JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
+import { pathOf } from '../client/path.ts'
 import type { Check, Explanation, History, Member } from '../schemas.ts'
 import { colourOf, Mark, Name } from './lamps.tsx'
 import { ask, type Live } from './live.ts'
@@ -72,7 +73,7 @@ interface ExplainProps {
 
 /** Why a lamp shows what it shows: now, and during the last hour. */
 export function Explain({ device, state, heard, onClose }: ExplainProps): JSX.Element {
-  const path = encodeURIComponent(device)
+  const path = pathOf(device)
   const { answer, error } = useAnswer<Explanation>(`/explain/${path}`, [state, heard])
   const [since] = useState(() => Date.now() - hourMs)
   const past = useAnswer<History>(`/history/${path}?since=${new Date(since).toISOString()}`, [

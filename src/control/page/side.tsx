@@ -4,6 +4,7 @@ import { useState } from 'preact/hooks'
 import { hintState } from '../../model/hint.ts'
 import { combineDeviceStates, type DeviceState } from '../../model/device-state.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
+import { pathOf } from '../client/path.ts'
 import type { Member, StreamedEvent } from '../schemas.ts'
 import { Name } from './lamps.tsx'
 import { ask, isHere, type Live } from './live.ts'
@@ -102,7 +103,7 @@ export function SetState({ tell }: { readonly tell: (sentence: string) => void }
   const device = `Custom:${name.trim().replace(/^custom:/i, '')}`
   const send = async (method: string, query: string, done: string): Promise<void> => {
     try {
-      await ask(`/deviceStates/${encodeURIComponent(device)}${query}`, method)
+      await ask(`/deviceStates/${pathOf(device)}${query}`, method)
       tell(done)
     } catch (error) {
       tell(`That failed: ${(error as Error).message}`)
