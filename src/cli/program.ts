@@ -1,35 +1,25 @@
-/** The command line: the commands that work without a running node, and the parser of all. */
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { dirname, resolve } from 'node:path'
+/** The command line: the list of all commands, their parser, and the exit code. */
+import { readFileSync } from 'node:fs'
 import { Command as Parser, CommanderError } from 'commander'
-import { pjsipConf } from '../asterisk/pjsip-conf.ts'
 import { ControlClient } from '../control/client/client.ts'
 import { parseRemoteNode } from '../control/client/remote.ts'
-import { readTokenFile } from '../control/token.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
-import { setUpAsterisk } from './setup/setup.ts'
-import { newClusterKey } from './configuration/cluster-key.ts'
-import { queries, type Call, type Command } from './commands/queries.ts'
+import { changeCommands } from './commands/changes.ts'
+import type { Call, Command } from './commands/command.ts'
 import { complete, completionScripts, isHarmless } from './commands/completion.ts'
-import type { Finding } from './configuration/conf-file.ts'
-import {
-  configurationFile,
-  faultsError,
-  findingLines,
-  readConfiguration,
-  rows,
-  sampleConf,
-  systemConfFile,
-  type SettingView,
-} from './configuration/configuration.ts'
+import { configCommands } from './commands/config.ts'
 import { Console } from './commands/console.ts'
-import { writePackageFiles } from './commands/package-files.ts'
-import { hookFault } from './daemon/hook-file.ts'
-import { invite, join } from './join/join.ts'
+import { deviceCommands } from './commands/devices.ts'
+import { healthCommands } from './commands/health.ts'
+import { configFlag, installationCommands } from './commands/installation.ts'
+import { mailboxCommands } from './commands/mailboxes.ts'
 import { manualPage } from './commands/manual.ts'
-import { bridgeSettings, type Settings } from './configuration/settings.ts'
-import { delayRestart, systemdUnit } from './daemon/systemd.ts'
-import { paint, type Terminal } from './terminal.ts'
+import { memberCommands } from './commands/members.ts'
+import { writePackageFiles } from './commands/package-files.ts'
+import { valueCommands } from './commands/values.ts'
+import { faultsError, readConfiguration, rows } from './configuration/configuration.ts'
+import { delayRestart } from './daemon/systemd.ts'
+import type { Terminal } from './terminal.ts'
 
 /** `package.json` is two directories above `src/cli` and `dist/cli`. */
 const { version } = JSON.parse(
@@ -44,10 +34,6 @@ export const commonFlags = {
   '--token-file <file>': 'the file with the HTTP token of that node',
 }
 
-const configFlag = {
-  '--config <file>': `the configuration file (default: ${systemConfFile}, if it exists)`,
-}
-
 /** The flags of the settings in `[general]`. `--data-dir` is known to all commands. */
 const settingFlags = Object.fromEntries(
   rows
@@ -57,6 +43,16 @@ const settingFlags = Object.fromEntries(
       help.replace(/\.( .*)?$/, ''),
     ]),
 )
+
+/** The commands that ask the running node. */
+const queries: readonly Command[] = [
+  ...memberCommands,
+  ...deviceCommands,
+  ...mailboxCommands,
+  ...valueCommands,
+  ...changeCommands,
+  ...healthCommands,
+]
 
 /** All commands, in the order of the help. */
 export const commands: readonly Command[] = [
@@ -80,115 +76,8 @@ export const commands: readonly Command[] = [
     },
   },
   ...queries,
-  {
-    usage: 'config sample',
-    help: 'Prints a configuration file with all settings, their meaning and their defaults.',
-    examples: ['config sample > lampfield.conf'],
-    run: async ({ terminal }) => void terminal.stdout.write(sampleConf()),
-  },
-  {
-    usage: 'config check [file]',
-    help: 'Reports the errors in a configuration file, and exits with 1 if there are any. It prints 20 and counts the others; --json has all. It also reads an old ais.conf or res_corosync.conf.',
-    options: { '--json': 'print JSON' },
-    examples: ['config check', 'config check /etc/asterisk/res_corosync.conf'],
-    async run({ args: [file], options: { json }, terminal: { env, stdout } }) {
-      const { settings, faults: wrong, warnings, views } = readConfiguration({ config: file }, env)
-      const faults = [...wrong, ...tokenFaults(settings, views), ...hookFaults(settings, views)]
-      const checked = configurationFile({ config: file }, env)
-      const correct = existsSync(checked)
-        ? `${checked} is correct\n`
-        : `there is no ${checked}: a node uses the defaults\n`
-      const findings = [
-        ...faults.map((fault) => ({ severity: 'fault', ...fault })),
-        ...warnings.map((warning) => ({ severity: 'warning', ...warning })),
-      ]
-      const lines = [
-        ...findingLines(faults, 'fault', (sentence) => paint(stdout, sentence, 'red')),
-        ...findingLines(warnings, 'warning', (sentence) => paint(stdout, sentence, 'yellow')),
-      ].map((line) => `${line}\n`)
-      stdout.write(
-        json === undefined
-          ? lines.join('') || correct
-          : `${JSON.stringify(findings, undefined, 2)}\n`,
-      )
-      return faults.length === 0
-    },
-  },
-  {
-    usage: 'invite',
-    help: 'Prints the invitation with which other servers join this cluster. It contains the cluster key. If there is no key yet, it generates one and restarts the node.',
-    options: {
-      ...configFlag,
-      '--address <host>':
-        'where others reach this server, if that is a host name or the server is behind NAT',
-      '--yes': 'do not ask',
-    },
-    examples: ['invite', 'invite --address pbx1.example.com'],
-    run: invite,
-  },
-  {
-    usage: 'join [line...]',
-    help: 'Joins a cluster with the invitation that "lampfield invite" printed. Without an argument it reads the invitation from standard input, where other users cannot see it. It writes the key and the settings, restarts the node, and exits with 1 if it reaches no other server.',
-    options: { ...configFlag, '--yes': 'do not ask before leaving a cluster that has another key' },
-    examples: ['join', 'join < invitation.txt'],
-    run: join,
-  },
-  {
-    usage: 'keygen <file>',
-    help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do this automatically.',
-    examples: ['keygen /etc/lampfield/cluster.key'],
-    async run({ args: [file = ''], terminal }) {
-      // Its nodes could not connect any more.
-      if (existsSync(file))
-        throw new LampfieldError(
-          'data-directory-unusable',
-          `${file} exists, and a key is never overwritten: give another name, or move the file away`,
-        )
-      try {
-        mkdirSync(dirname(resolve(file)), { recursive: true })
-        writeFileSync(file, newClusterKey(), { flag: 'wx', mode: 0o600 })
-      } catch (cause) {
-        throw new LampfieldError(
-          'data-directory-unusable',
-          `${file} cannot be written (${(cause as Error).message}): choose another place`,
-          { cause },
-        )
-      }
-      terminal.stdout.write(`${resolve(file)} has a new cluster key\n`)
-    },
-  },
-  {
-    usage: 'asterisk setup',
-    help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. If states do not flow, it restores all files. It can run again at any time.',
-    options: {
-      ...configFlag,
-      '--dry-run': 'only show the plan',
-      '--yes': 'do not ask',
-      '--undo': 'restore the previous state',
-    },
-    run: setUpAsterisk,
-  },
-  {
-    usage: 'asterisk config',
-    help: 'Prints the part of pjsip.conf that connects the Asterisk on this machine with its node.',
-    options: configFlag,
-    examples: ['asterisk config > /etc/asterisk/pjsip_lampfield.conf'],
-    async run({ options, terminal }) {
-      const configuration = readConfiguration(options, terminal.env)
-      if (configuration.faults.length > 0) throw faultsError(configuration)
-      terminal.stdout.write(pjsipConf(bridgeSettings(configuration.settings)))
-    },
-  },
-  {
-    usage: 'systemd',
-    help: 'Prints a systemd unit that runs the daemon as a service.',
-    options: { ...configFlag, '--user <name>': 'the user of the service (default: lampfield)' },
-    examples: ['systemd > /etc/systemd/system/lampfield.service'],
-    run: async ({ options: { config, user = 'lampfield' }, terminal }) =>
-      void terminal.stdout.write(
-        systemdUnit(user, config === undefined ? undefined : resolve(config)),
-      ),
-  },
+  ...configCommands,
+  ...installationCommands,
   {
     usage: 'console [line]',
     help: 'Opens a console that understands the commands of Asterisk, or runs one line of it. -rx does the same as in Asterisk.',
@@ -223,38 +112,6 @@ export const commands: readonly Command[] = [
     run: async ({ terminal }) => void terminal.stdout.write(manualPage(commands, version)),
   },
 ]
-
-/**
- * A node runs without its page when the token cannot be read, so this is not a fault of the
- * configuration.
- */
-function tokenFaults({ general }: Settings, views: readonly SettingView[]): Finding[] {
-  const files = {
-    http_token_file: general.httpTokenFile,
-    http_read_token_file: general.httpReadTokenFile,
-  }
-  return Object.entries(files).flatMap(([setting, file]) => {
-    try {
-      if (file !== undefined) readTokenFile(file)
-      return []
-    } catch (error) {
-      const { source } = views.find(({ name }) => name === setting)!
-      return { source, sentence: (error as Error).message }
-    }
-  })
-}
-
-/** A node also runs with a hook that cannot be started. */
-function hookFaults({ hooks: { onChange } }: Settings, views: readonly SettingView[]): Finding[] {
-  const fault = onChange === undefined ? undefined : hookFault(onChange)
-  if (fault === undefined) return []
-  return [
-    {
-      source: views.find(({ name }) => name === 'hooks.on_change')!.source,
-      sentence: `${onChange} cannot run: ${fault}`,
-    },
-  ]
-}
 
 /**
  * Verbs of other daemons, and what does their work here. By their spelling, the parser would

@@ -1,6 +1,7 @@
 /** Reads the durations that people type. */
 import { invalid } from '../../model/error.ts'
 import { ttlMaxMs } from '../../model/registers.ts'
+import type { Call } from './command.ts'
 
 const unitMs = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
@@ -17,10 +18,18 @@ export function durationMs(duration: string): number {
 }
 
 /** Reads the value of `--for`. */
-export function lifetimeMs(duration: string): number {
+function lifetimeMs(duration: string): number {
   const ms = durationMs(duration)
   if (ms > 0 && ms <= ttlMaxMs) return ms
   throw invalid(
     `--for takes 1s to ${ttlMaxMs / unitMs.d}d, not ${duration}. Without it, the value does not expire`,
   )
 }
+
+/** The flag of the commands whose value can expire. */
+export const forOption = {
+  '--for <duration>': 'let it expire after this time, such as 30s or 1h30m, unless it is set again',
+}
+
+export const ttlOf = ({ for: duration }: Call['options']): number | undefined =>
+  duration === undefined ? undefined : lifetimeMs(duration)

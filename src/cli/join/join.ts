@@ -11,7 +11,7 @@ import type { ControlClient } from '../../control/client/client.ts'
 import type { Member } from '../../control/schemas.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
 import { readClusterKeys } from '../configuration/cluster-key.ts'
-import type { Call } from '../commands/queries.ts'
+import type { Call } from '../commands/command.ts'
 import {
   configurationFile,
   faultsError,

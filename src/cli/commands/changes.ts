@@ -1,0 +1,121 @@
+/** The commands that show how a key of any channel gets its state: `explain` and `watch`. */
+import type { ControlClient } from '../../control/client/client.ts'
+import type { ChangeEvent, EntryEvent, History } from '../../control/schemas.ts'
+import { builtInChannel, builtInNames } from '../../model/built-in-channels.ts'
+import {
+  dateText,
+  expiryColumn,
+  paint,
+  table,
+  timeText,
+  valueText,
+  type Output,
+} from '../terminal.ts'
+import { query, type Command } from './command.ts'
+import { durationMs } from './duration.ts'
+
+const channelChoices = `${builtInNames.slice(0, -1).join(', ')} or ${builtInNames.at(-1)}`
+
+export const changeCommands: readonly Command[] = [
+  query({
+    usage: 'explain <device>',
+    help: 'Shows why a device has its state: what each server reports, and the rule that decided.',
+    options: {
+      '--channel <event>': `${channelChoices} (default: the one that has this key)`,
+      '--since <duration>': 'also show what happened since then, such as 30m or 1h',
+    },
+    examples: [
+      'explain Custom:mystate',
+      'explain PJSIP/alice --since 1h',
+      'explain 100@default',
+      'explain desk/104',
+    ],
+    async ask(client, [name = ''], { channel: chosen, since }) {
+      const channel = chosen ?? (await channelOf(name, client))
+      // Only the node knows the spellings of a device, so it corrects them.
+      const key = builtInChannel(channel)?.parseKey(name, () => true) ?? name
+      const explanation = await client.explain(channel, key)
+      return since === undefined
+        ? explanation
+        : {
+            ...explanation,
+            history: await client.history(channel, key, new Date(Date.now() - durationMs(since))),
+          }
+    },
+    show(explanation, output) {
+      const { channel, key, value, rule, entries, expiresAt } = explanation
+      const history = 'history' in explanation ? historyText(explanation.history, output) : []
+      const until = expiresAt === undefined ? '' : ` until ${dateText(expiresAt)}`
+      const now = `${key} is ${paint(output, valueText(channel, value) || 'empty')}${until}. ${rule}`
+      const reports = table(output, entries, {
+        SERVER: ({ name }) => name,
+        ENTITY: ({ entity }) => entity,
+        REPORTS: (entry) => valueText(channel, entry.value),
+        SINCE: ({ time }) => (time === 0 ? '-' : dateText(time)),
+        MEMBER: ({ status }) => status,
+        COUNTS: ({ counted }) => (counted ? 'yes' : 'no'),
+        ...expiryColumn(entries),
+      })
+      return [...history, now, ...(entries.length === 0 ? [] : [reports])].join('\n')
+    },
+  }),
+  {
+    usage: 'watch [pattern]',
+    help: 'Shows changes of the cluster state as they happen. When the node stops, it waits until the node is back.',
+    options: {
+      '--channel <event>': `${channelChoices} (default: all)`,
+      '--json': 'print one JSON object on each line',
+    },
+    examples: ["watch 'PJSIP/*'"],
+    async run({
+      client,
+      args: [pattern],
+      options: { channel, json },
+      terminal: { stdout, stderr },
+    }) {
+      const onConnection = (isConnected: boolean): void =>
+        void stderr.write(
+          isConnected
+            ? 'connected again\n'
+            : 'the node does not answer: waiting until it is back\n',
+        )
+      for await (const event of client.follow(
+        { pattern, channel, types: ['change'] },
+        onConnection,
+      )) {
+        if (event.type === 'change')
+          stdout.write(`${json === undefined ? eventText(event, stdout) : JSON.stringify(event)}\n`)
+        if (event.type === 'reset') stderr.write('changes may be missing here\n')
+      }
+    },
+  },
+]
+
+/**
+ * Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such
+ * as `100@default` has neither, and a shared text such as `desk/104` looks like a device.
+ */
+async function channelOf(name: string, client: ControlClient): Promise<string> {
+  const isMailbox = /^[^:/]+@[^:/]+$/.test(name)
+  // Nodes before 0.4 have no texts.
+  if (!isMailbox && (await client.value(name).catch(() => undefined)) === undefined)
+    return 'device_state'
+  const { entries } = await client.explain('device_state', name)
+  return entries.length > 0 ? 'device_state' : isMailbox ? 'mwi' : 'shared_db'
+}
+
+/** What the servers reported for a key, and how the cluster state followed. */
+function historyText({ since, events }: History, output: Output): string[] {
+  return [
+    `complete since ${timeText(since)}`,
+    ...events.map((event) => eventText(event, output)),
+    '',
+  ]
+}
+
+function eventText(event: ChangeEvent | EntryEvent, output: Output): string {
+  const time = timeText(event.timestamp)
+  const text = (value: unknown): string => paint(output, valueText(event.channel, value))
+  if (event.type === 'entry') return `${time}  ${event.entityName} reports ${text(event.value)}`
+  return `${time}  ${event.key}: ${text(event.before)} -> ${text(event.after)} by ${event.byName}`
+}

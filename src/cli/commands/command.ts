@@ -1,0 +1,58 @@
+/** What a command of `lampfield` consists of. */
+import type { ControlClient } from '../../control/client/client.ts'
+import type { Output, Terminal } from '../terminal.ts'
+
+/** A command of `lampfield`. */
+export interface Command {
+  /** As it is typed, such as `mwi get <mailbox>`. */
+  readonly usage: string
+  /** Its first sentence is in the list of commands. */
+  readonly help: string
+  /** Help by flag, such as `--channel <event>`. */
+  readonly options?: Readonly<Record<string, string>>
+  readonly examples?: readonly string[]
+  /** Resolves with false if there is a problem: the exit code is then 1. */
+  readonly run: (call: Call) => Promise<boolean | void>
+}
+
+export interface Call {
+  readonly args: readonly string[]
+  readonly options: Readonly<Record<string, string | undefined>>
+  readonly terminal: Terminal
+  /** Asks the node of the chosen data directory, or the one that --node names. */
+  readonly client: ControlClient
+}
+
+/** A command that prints an answer of the node, for people or with `--json`. */
+interface Query<Answer> extends Omit<Command, 'run'> {
+  readonly ask: (
+    client: ControlClient,
+    args: readonly string[],
+    options: Call['options'],
+    env: Terminal['env'],
+  ) => Promise<Answer>
+  readonly show: (answer: Answer, output: Output, client: ControlClient) => string | Promise<string>
+  readonly isWell?: (answer: Answer, options: Call['options']) => boolean
+}
+
+export function query<Answer>({
+  ask,
+  show,
+  isWell = () => true,
+  ...command
+}: Query<Answer>): Command {
+  return {
+    ...command,
+    options: { ...command.options, '--json': 'print JSON' },
+    async run({ args, options, terminal: { stdout, env }, client }) {
+      const answer = await ask(client, args, options, env)
+      const text =
+        options['json'] === undefined
+          ? await show(answer, stdout, client)
+          : JSON.stringify(answer, undefined, 2)
+
+      stdout.write(`${text}\n`)
+      return isWell(answer, options)
+    },
+  }
+}

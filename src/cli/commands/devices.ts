@@ -1,0 +1,118 @@
+/** The commands for device states and hints. */
+import type { ControlClient } from '../../control/client/client.ts'
+import { parseDeviceState } from '../../model/device-state.ts'
+import { paint, table, timeText } from '../terminal.ts'
+import { query, type Command } from './command.ts'
+import { forOption, ttlOf } from './duration.ts'
+
+export const deviceCommands: readonly Command[] = [
+  query({
+    usage: 'devices [pattern]',
+    help: 'Lists the cluster state of devices.',
+    options: {
+      '--server <name>': 'what this server reports. If it is dead: what it reported last',
+    },
+    examples: ["devices 'PJSIP/*'", 'devices --server lyon'],
+    ask: (client, [pattern], { server }) =>
+      server === undefined ? client.deviceStates(pattern) : reportedBy(server, pattern, client),
+    show(devices: readonly ReportedDevice[], output) {
+      const [first] = devices
+      if (first === undefined) return 'no such device is reported'
+      const since: Readonly<Record<string, (device: ReportedDevice) => string>> =
+        first.time === undefined ? {} : { SINCE: ({ time = 0 }: ReportedDevice) => timeText(time) }
+      const end = { dead: 'is dead', left: 'has left' }[first.status ?? '']
+      const note =
+        end === undefined
+          ? []
+          : [paint(output, `this server ${end}, and these were its last states`, 'red')]
+      return [
+        ...note,
+        table(output, devices, {
+          DEVICE: ({ name }) => name,
+          STATE: ({ state }) => state,
+          ...since,
+        }),
+      ].join('\n')
+    },
+  }),
+  query({
+    usage: 'get <device>',
+    help: 'Prints the cluster state of a device. It is INVALID if no live server reports the device.',
+    examples: ['get Custom:mystate'],
+    ask: (client, [device = '']) => client.deviceState(device),
+    show: ({ state }, output) => paint(output, state),
+  }),
+  query({
+    usage: 'where <device>',
+    help: 'Prints the servers where a phone can be reached now, the best one first. Exits with 1 if there is none. A dialplan asks the same over HTTP.',
+    examples: ['where PJSIP/alice'],
+    ask: (client, [device = '']) => client.where(device),
+    show: (places, output) =>
+      places.length === 0
+        ? 'no live server can reach this device'
+        : table(output, places, {
+            SERVER: ({ name }) => name,
+            ENTITY: ({ entity }) => entity,
+            STATE: ({ state }) => state,
+            SINCE: ({ since }) => timeText(since),
+          }),
+    isWell: (places) => places.length > 0,
+  }),
+  {
+    usage: 'set <device> <state>',
+    help: 'Sets the state that this server reports for a device. A Custom: state is kept on disk.',
+    options: forOption,
+    examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
+    run: ({ client, args: [device = '', state = ''], options }) =>
+      client.setDeviceState(device, parseDeviceState(state), ttlOf(options)),
+  },
+  {
+    usage: 'unset <device>',
+    help: 'Withdraws the state that this server reports for a device. States of other servers stay, unless the device is under "latest": then its state is deleted on all servers.',
+    examples: ['unset Custom:mystate'],
+    async run({ client, args: [device = ''], terminal }) {
+      // Only a lasting value has an author. A node need not subscribe to devices.
+      const { setBy } = await client
+        .explain('device_state', device)
+        .catch(() => ({ setBy: undefined }))
+      if (!(await client.unsetDeviceState(device)))
+        terminal.stderr.write(`this server does not report ${device}\n`)
+      else if (setBy !== undefined) terminal.stdout.write(`deleted ${device} on all servers\n`)
+    },
+  },
+  query({
+    usage: 'hints',
+    help: 'Lists extensions with their devices, and what phones show for them.',
+    ask: (client) => client.hints(),
+    show: (hints, output) =>
+      hints.length === 0
+        ? 'there are no hints: "lampfield config sample" shows how to write them'
+        : table(output, hints, {
+            EXTENSION: ({ extension }) => extension,
+            DEVICES: ({ devices }) => devices.map(({ name }) => name).join('&'),
+            STATE: ({ state }) => state,
+            WATCHERS: ({ watchers }) => watchers,
+          }),
+  }),
+]
+
+interface ReportedDevice {
+  readonly name: string
+  readonly state: string
+  /** Since when one server has reported it, and what this server is. */
+  readonly time?: number
+  readonly status?: string
+}
+
+async function reportedBy(
+  server: string,
+  pattern: string | undefined,
+  client: ControlClient,
+): Promise<ReportedDevice[]> {
+  return (await client.entries(server, pattern)).map(({ key, value, time, status }) => ({
+    name: key,
+    state: String(value),
+    time,
+    status,
+  }))
+}

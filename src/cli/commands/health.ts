@@ -1,0 +1,111 @@
+/** The commands that show whether the cluster, this node and its bridge work as they should. */
+import type { BridgeStatus } from '../../asterisk/bridge.ts'
+import type { ControlClient } from '../../control/client/client.ts'
+import { wholeNumber } from '../configuration/settings.ts'
+import { asteriskStatus, setupAdvice } from '../setup/status.ts'
+import { paint, table } from '../terminal.ts'
+import { query, type Command } from './command.ts'
+
+export const healthCommands: readonly Command[] = [
+  query({
+    usage: 'check',
+    help: 'Compares the cluster state with all other servers. Exits with 1 if one of them differs, is dead or does not answer, or if there is an alarm.',
+    options: { '--others <number>': 'also exit with 1 unless this many other servers agree' },
+    examples: ['check --others 2'],
+    async ask(client, _, options, env) {
+      const { others = '0' } = options
+      const [report, bridge] = await Promise.all([client.check(), bridgeStatus(client)])
+      const [wanted, agreeing] = [
+        wholeNumber(others, 0, 1000),
+        report.members.filter(({ verdict }) => verdict === 'agrees').length,
+      ]
+      const missing =
+        agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
+      const alarms = [...report.alarms, ...(bridge?.problems ?? []), ...missing]
+      const notes = [...report.notes, ...(await setupAdvice(bridge, options, env))]
+      return {
+        ...report,
+        notes,
+        agreed: report.agreed && missing.length === 0 && (bridge?.problems ?? []).length === 0,
+        alarms,
+      }
+    },
+    show: ({ agreed, members, alarms, notes }, output) =>
+      [
+        ...members.flatMap(({ name, entity, verdict, findings }) => [
+          `${name} (${entity}) ${paint(output, verdict)}`,
+          ...findings.map((finding) => `  ${finding}`),
+        ]),
+        ...alarms.map((alarm) => paint(output, `alarm: ${alarm}`, 'red')),
+        ...notes.map((note) => `note: ${note}`),
+        conclusionOf(
+          agreed,
+          members.map(({ verdict }) => verdict),
+        ),
+      ].join('\n'),
+    isWell: ({ agreed }) => agreed,
+  }),
+  query({
+    usage: 'bench',
+    help: 'Measures how long a change takes to each connected server. It changes a Custom:lampfield-bench- device of this node, which is gone afterwards.',
+    options: { '--changes <number>': 'how many changes (default: 20)' },
+    ask: (client, _, { changes = '20' }) => client.roundTrips(wholeNumber(changes, 1, 1000)),
+    show: ({ changes, members }, output) =>
+      members.length === 0
+        ? 'no other server is connected'
+        : table(output, members, {
+            SERVER: ({ name }) => name,
+            ENTITY: ({ entity }) => entity,
+            'QUESTION MEDIAN': ({ questionMs }) => quantile(questionMs, 0.5),
+            'CHANGE MEDIAN': ({ changeMs }) => quantile(changeMs, 0.5),
+            'CHANGE P95': ({ changeMs }) => quantile(changeMs, 0.95),
+            CONFIRMED: ({ changeMs }) => `${changeMs.length} of ${changes}`,
+          }),
+    isWell: ({ changes, members }) => members.every(({ changeMs }) => changeMs.length === changes),
+  }),
+  query({
+    usage: 'settings',
+    help: 'Lists the settings of the running node, and where each one comes from.',
+    ask: (client) => client.settings(),
+    show: (settings, output) =>
+      table(output, settings, {
+        SETTING: ({ name }) => name,
+        VALUE: ({ value }) => String(value),
+        FROM: ({ source }) => source,
+      }),
+  }),
+  query({
+    usage: 'asterisk status',
+    help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also reports causes in the configuration of Asterisk.',
+    ask: (client, _, options, env) => asteriskStatus(client, options, env),
+    show: ({ problems, ...status }, output) =>
+      [
+        ...Object.entries(status).map(
+          ([name, value]) =>
+            `${name.replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)}: ${value ?? 'unknown'}`,
+        ),
+        ...problems.map((problem) => paint(output, `problem: ${problem}`, 'red')),
+      ].join('\n'),
+    isWell: ({ problems }) => problems.length === 0,
+  }),
+]
+
+/** Undefined for a node without a bridge to Asterisk. */
+function bridgeStatus(client: ControlClient): Promise<BridgeStatus | undefined> {
+  return client.asterisk<BridgeStatus>().catch((error: { readonly code?: string }) => {
+    if (error.code === 'not-found') return undefined
+    throw error
+  })
+}
+
+/** The last line of a check. */
+function conclusionOf(agreed: boolean, verdicts: readonly string[]): string {
+  if (verdicts.length === 0) return 'no other server is known'
+  if (!agreed) return 'not all is well'
+  return verdicts.includes('unreachable') ? 'all agree that this server can ask' : 'all agree'
+}
+
+function quantile(times: readonly number[], part: number): string {
+  const time = times.toSorted((a, b) => a - b)[Math.ceil(part * times.length) - 1]
+  return time === undefined ? '-' : `${time.toFixed(1)} ms`
+}

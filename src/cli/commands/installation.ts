@@ -1,0 +1,94 @@
+/** The commands that connect this server with its cluster, its Asterisk and systemd. */
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { dirname, resolve } from 'node:path'
+import { pjsipConf } from '../../asterisk/pjsip-conf.ts'
+import { LampfieldError } from '../../model/error.ts'
+import { newClusterKey } from '../configuration/cluster-key.ts'
+import { faultsError, readConfiguration, systemConfFile } from '../configuration/configuration.ts'
+import { bridgeSettings } from '../configuration/settings.ts'
+import { systemdUnit } from '../daemon/systemd.ts'
+import { invite, join } from '../join/join.ts'
+import { setUpAsterisk } from '../setup/setup.ts'
+import type { Command } from './command.ts'
+
+export const configFlag = {
+  '--config <file>': `the configuration file (default: ${systemConfFile}, if it exists)`,
+}
+
+export const installationCommands: readonly Command[] = [
+  {
+    usage: 'invite',
+    help: 'Prints the invitation with which other servers join this cluster. It contains the cluster key. If there is no key yet, it generates one and restarts the node.',
+    options: {
+      ...configFlag,
+      '--address <host>':
+        'where others reach this server, if that is a host name or the server is behind NAT',
+      '--yes': 'do not ask',
+    },
+    examples: ['invite', 'invite --address pbx1.example.com'],
+    run: invite,
+  },
+  {
+    usage: 'join [line...]',
+    help: 'Joins a cluster with the invitation that "lampfield invite" printed. Without an argument it reads the invitation from standard input, where other users cannot see it. It writes the key and the settings, restarts the node, and exits with 1 if it reaches no other server.',
+    options: { ...configFlag, '--yes': 'do not ask before leaving a cluster that has another key' },
+    examples: ['join', 'join < invitation.txt'],
+    run: join,
+  },
+  {
+    usage: 'keygen <file>',
+    help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do this automatically.',
+    examples: ['keygen /etc/lampfield/cluster.key'],
+    async run({ args: [file = ''], terminal }) {
+      // Its nodes could not connect any more.
+      if (existsSync(file))
+        throw new LampfieldError(
+          'data-directory-unusable',
+          `${file} exists, and a key is never overwritten: give another name, or move the file away`,
+        )
+      try {
+        mkdirSync(dirname(resolve(file)), { recursive: true })
+        writeFileSync(file, newClusterKey(), { flag: 'wx', mode: 0o600 })
+      } catch (cause) {
+        throw new LampfieldError(
+          'data-directory-unusable',
+          `${file} cannot be written (${(cause as Error).message}): choose another place`,
+          { cause },
+        )
+      }
+      terminal.stdout.write(`${resolve(file)} has a new cluster key\n`)
+    },
+  },
+  {
+    usage: 'asterisk setup',
+    help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. If states do not flow, it restores all files. It can run again at any time.',
+    options: {
+      ...configFlag,
+      '--dry-run': 'only show the plan',
+      '--yes': 'do not ask',
+      '--undo': 'restore the previous state',
+    },
+    run: setUpAsterisk,
+  },
+  {
+    usage: 'asterisk config',
+    help: 'Prints the part of pjsip.conf that connects the Asterisk on this machine with its node.',
+    options: configFlag,
+    examples: ['asterisk config > /etc/asterisk/pjsip_lampfield.conf'],
+    async run({ options, terminal }) {
+      const configuration = readConfiguration(options, terminal.env)
+      if (configuration.faults.length > 0) throw faultsError(configuration)
+      terminal.stdout.write(pjsipConf(bridgeSettings(configuration.settings)))
+    },
+  },
+  {
+    usage: 'systemd',
+    help: 'Prints a systemd unit that runs the daemon as a service.',
+    options: { ...configFlag, '--user <name>': 'the user of the service (default: lampfield)' },
+    examples: ['systemd > /etc/systemd/system/lampfield.service'],
+    run: async ({ options: { config, user = 'lampfield' }, terminal }) =>
+      void terminal.stdout.write(
+        systemdUnit(user, config === undefined ? undefined : resolve(config)),
+      ),
+  },
+]

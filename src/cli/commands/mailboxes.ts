@@ -1,0 +1,52 @@
+/** The commands for message counts (MWI). */
+import { messagesMax, parseMailbox } from '../../model/mailbox.ts'
+import { wholeNumber } from '../configuration/settings.ts'
+import { table } from '../terminal.ts'
+import { query, type Command } from './command.ts'
+
+export const mailboxCommands: readonly Command[] = [
+  query({
+    usage: 'mailboxes',
+    help: 'Lists the message counts (MWI) of all mailboxes.',
+    ask: (client) => client.mailboxes(),
+    show: (mailboxes, output) =>
+      mailboxes.length === 0
+        ? 'no server reports a mailbox'
+        : table(output, mailboxes, {
+            MAILBOX: ({ name }) => name,
+            NEW: (box) => box.new_messages,
+            OLD: (box) => box.old_messages,
+          }),
+  }),
+  query({
+    usage: 'mwi get <mailbox>',
+    help: 'Prints the message counts of a mailbox. Exits with 1 if no live server reports it.',
+    examples: ['mwi get 100@default'],
+    ask: async (client, [mailbox = '']) => (await client.mailbox(parseMailbox(mailbox))) ?? null,
+    show: (found) =>
+      found === null
+        ? 'no live server reports this mailbox'
+        : `${found.new_messages} new, ${found.old_messages} old`,
+    isWell: (found) => found !== null,
+  }),
+  {
+    usage: 'mwi set <mailbox> <new> [old]',
+    help: 'Sets the numbers of new and old messages that this server reports for a mailbox.',
+    examples: ['mwi set 100@default 2 1', 'mwi set 100@default 0'],
+    run: ({ client, args: [mailbox = '', newMessages = '', oldMessages = '0'] }) =>
+      client.setMailbox(parseMailbox(mailbox), {
+        newMessages: wholeNumber(newMessages, 0, messagesMax),
+        oldMessages: wholeNumber(oldMessages, 0, messagesMax),
+      }),
+  },
+  {
+    usage: 'mwi unset <mailbox>',
+    help: 'Deletes the message counts of a mailbox on all servers, whichever server reported them.',
+    examples: ['mwi unset 100@default'],
+    async run({ client, args: [mailbox = ''], terminal }) {
+      const name = parseMailbox(mailbox)
+      if (await client.unsetMailbox(name)) terminal.stdout.write(`deleted ${name} on all servers\n`)
+      else terminal.stderr.write(`no server reports ${name}\n`)
+    },
+  },
+]

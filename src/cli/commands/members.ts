@@ -1,0 +1,81 @@
+/** The commands for the servers of the cluster and their channels. */
+import { durationText, paint, table } from '../terminal.ts'
+import { query, type Command } from './command.ts'
+
+export const memberCommands: readonly Command[] = [
+  query({
+    usage: 'members',
+    help: 'Lists the servers of the cluster, as this node sees them.',
+    ask: (client) => client.members(),
+    async show(members, output, client) {
+      const { keyed, cluster } = await client.node()
+      const listing = table(output, members, {
+        ENTITY: ({ entity }) => entity,
+        NAME: ({ name }) => name,
+        STATUS: ({ status }) => status,
+        FOR: ({ statusForMs }) => durationText(statusForMs),
+        HEARD: ({ heardAgoMs }) => durationText(heardAgoMs),
+        LINK: ({ status, connected }) => (status === 'self' ? '-' : connected ? 'direct' : 'none'),
+        TRIP: ({ roundTripMs }) => (roundTripMs === null ? '-' : `${roundTripMs.toFixed(1)} ms`),
+        ENTRIES: ({ entries }) => entries,
+        // Release 0.2.0 does not tell it.
+        VERSION: ({ version }) => version ?? '-',
+        DISTANCE: ({ status, distance = '-' }) => (status === 'self' ? '-' : distance),
+        PATIENCE: ({ status, silenceMaxMs }) =>
+          status === 'self' || silenceMaxMs === undefined ? '-' : durationText(silenceMaxMs),
+        ...(members.some(({ standby }) => standby) && {
+          STANDBY: ({ standby }: (typeof members)[number]) => (standby === true ? 'yes' : 'no'),
+        }),
+      })
+      const alarms = Array.from(new Set(members.flatMap(({ alarms }) => alarms)), (alarm) =>
+        paint(output, `alarm: ${alarm}`, 'red'),
+      )
+      const open = keyed
+        ? []
+        : [
+            paint(
+              output,
+              `cluster "${cluster}" is open: everyone on the network can join and write`,
+              'yellow',
+            ),
+          ]
+      return [listing, ...alarms, ...open].join('\n')
+    },
+  }),
+  query({
+    usage: 'channels',
+    help: 'Lists the event channels of this node, with the number of servers that publish and subscribe to them.',
+    ask: (client) => client.channels(),
+    show: (channels, output) =>
+      table(output, channels, {
+        CHANNEL: ({ channel }) => channel,
+        PUBLISH: ({ publish }) => (publish ? 'yes' : 'no'),
+        SUBSCRIBE: ({ subscribe }) => (subscribe ? 'yes' : 'no'),
+        KEYS: ({ keys }) => keys,
+        OWN: ({ ownEntries }) => ownEntries,
+        PUBLISHERS: ({ publishers }) => publishers,
+        SUBSCRIBERS: ({ subscribers }) => subscribers,
+      }),
+  }),
+  {
+    usage: 'forget <server>',
+    help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If it returns, it joins as before.',
+    examples: ['forget pbx3'],
+    async run({ client, args: [server = ''], terminal }) {
+      // A node need not subscribe to mailboxes.
+      const mailboxes = async (): Promise<string[]> =>
+        (await client.mailboxes().catch(() => [])).map(({ name }) => name)
+      const before = await mailboxes()
+      if (!(await client.forget(server))) {
+        terminal.stderr.write(`there is no server ${server}: "lampfield members" lists them\n`)
+        return false
+      }
+
+      const after = new Set(await mailboxes())
+      const deleted = before.filter((name) => !after.has(name))
+      if (deleted.length > 0)
+        terminal.stdout.write(`deleted its mailboxes on all servers: ${deleted.join(', ')}\n`)
+      return true
+    },
+  },
+]
