@@ -106,3 +106,12 @@ export function timeText(time: string | number): string {
     date.toDateString() === new Date().toDateString() ? '' : `${date.toLocaleDateString('sv')} `
   return `${day}${date.toTimeString().slice(0, 8)}.${String(date.getMilliseconds()).padStart(3, '0')}`
 }
+
+/** A number with its noun, such as `1 value` or `3,000 values`. */
+export const counted = (count: number, noun: string): string =>
+  `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
+
+/** Prints a warning. The command goes on, and its standard output and exit code stay the same. */
+export function warn({ stderr }: Terminal, sentence: string): void {
+  stderr.write(`lampfield: warning: ${sentence}\n`)
+}

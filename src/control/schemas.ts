@@ -88,6 +88,14 @@ export const Progress = shape('Progress', {
   forwardings: Type.Integer({
     description: 'Values of an import that are skipped because they are in the family CF.',
   }),
+  deleted: Type.Optional(
+    Type.Integer({ description: 'The part of `total` that a replacement deletes.' }),
+  ),
+  unchanged: Type.Optional(
+    Type.Integer({
+      description: 'Values of a replacement that are skipped because they are the same.',
+    }),
+  ),
 })
 export type Progress = Static<typeof Progress>
 

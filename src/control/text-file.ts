@@ -1,5 +1,7 @@
 /** Reads files that people edit, in the encodings in which editors save them. */
+import { isAscii, isUtf8 } from 'node:buffer'
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
+import { TextDecoder } from 'node:util'
 import { LampfieldError } from '../model/error.ts'
 
 /** A file that people edit. */
@@ -11,6 +13,8 @@ export interface TextFile {
    * reads Latin-1.
    */
   readonly legacyLines: ReadonlySet<number>
+  /** Whether it was read in an encoding that the user named, although it is valid UTF-8. */
+  readonly overridesUtf8?: boolean
 }
 
 /**
@@ -36,11 +40,12 @@ export function readTextFile(path: string, what: string): TextFile {
   }
 }
 
-/** The same for standard input or a large file, with other limits. */
+/** The same for standard input or a large file, with other limits and an optional encoding. */
 export async function readTextStream(
   stream: NodeJS.ReadableStream,
   what: string,
   max: typeof limits,
+  encoding?: string,
 ): Promise<TextFile> {
   try {
     const parts: Buffer[] = []
@@ -50,7 +55,9 @@ export async function readTextStream(
       length += parts.at(-1)!.length
       if (length > max.megabytes * 1e6) break
     }
-    return decodeText(within(max, Buffer.concat(parts)))
+
+    const bytes = within(max, Buffer.concat(parts))
+    return encoding === undefined ? decodeText(bytes) : decodeAs(encoding, bytes)
   } catch (cause) {
     throw unreadable(what, cause)
   }
@@ -129,6 +136,32 @@ export function decodeText(bytes: Uint8Array): TextFile {
       .join('\n')
   }
   return { text: text.replaceAll(/\r\n?/g, '\n'), legacyLines }
+}
+
+/** Reads all lines in one encoding, unless the file begins with the signature of another one. */
+function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
+  const hasUtf8Mark = Buffer.from(bytes.subarray(0, 3)).toString() === '\ufeff'
+  const isUtf16 = encodingOf(bytes) !== 'utf-8'
+  const decoder = decoderOf(encoding)
+  if (hasUtf8Mark || isUtf16) return decodeText(bytes)
+
+  // `decodeLine` gives the reason for `stream`.
+  const decoded = decoder.decode(bytes, { stream: true }) + decoder.decode()
+  const text = decoded.replaceAll(/\r\n?/g, '\n')
+  const wrong = text.split('\n').findIndex((line) => line.includes('\ufffd'))
+  if (wrong >= 0)
+    throw new Error(`line ${wrong + 1} is not ${decoder.encoding}: name another encoding`)
+
+  const overridesUtf8 = decoder.encoding !== 'utf-8' && isUtf8(bytes) && !isAscii(bytes)
+  return { text, legacyLines: new Set(), overridesUtf8 }
+}
+
+function decoderOf(encoding: string): TextDecoder {
+  try {
+    return new TextDecoder(encoding)
+  } catch {
+    throw new Error(`"${encoding}" is not an encoding such as windows-1250, iso-8859-2 or utf-8`)
+  }
 }
 
 function decodeLine(bytes: Uint8Array, onLegacy: () => void): string {

@@ -148,8 +148,15 @@ describe('import', () => {
       'a listing with its prompts',
       `pbx1*CLI> database show\n${formats["Asterisk's listing"]}pbx1*CLI> \n`,
     ],
-  ])('%s gives the same values', async (_, content) => {
-    expect(await imports(content)).toEqual({ code: 0, out: 'imported 3 values\n', err: '' })
+    [
+      'CSV with separators and line breaks in its header',
+      'key,"Name, first name","Room,\nfloor, wing",value\ncidname/5551234,,,"Zoë’s, 5 €"\ndesk/104,Jo,1,007\ndesk/105,Al,2,\n',
+    ],
+  ])('%s gives the same values', async (title, content) => {
+    const err = title.endsWith('Windows-1252')
+      ? expect.stringContaining('was read as Windows-1252')
+      : ''
+    expect(await imports(content)).toEqual({ code: 0, out: 'imported 3 values\n', err })
     expect(shared()).toEqual(values)
   })
 
@@ -173,6 +180,8 @@ describe('import', () => {
     ['key,value\na/1,x\na/2,"open\na/3,y\n', 3, 'quotation marks'],
     ['key,value\na/1,x\na/1,x\na/1,y\n', 4, 'line 2 has the same key'],
     ['key;value\na/1;x\na/2;4,93012E+11\n', 3, 'has rounded this number'],
+    ['family,key,value\ncidname,4.93012E+11,Jo\n', 2, 'has rounded this number'],
+    ['key,value\na/1,4.93012345678901E+018\n', 2, 'has rounded this number'],
     ['key,value,Value\na/1,x,y\n', 1, 'two columns'],
     ['key,value,expires\na/1,x,\na/2,x,01/02/2031\n', 3, 'not a time'],
     ['key,value,expires\na/1,x,\na/2,x,2021-02-30 10:00\n', 3, 'not a time'],

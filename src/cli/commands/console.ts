@@ -6,7 +6,7 @@ import { parseDeviceState } from '../../model/device-state.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
 import { isCustom } from '../../model/name.ts'
 import { complete, type Completable } from './completion.ts'
-import { asteriskListing } from '../import/formats.ts'
+import { asteriskListing } from '../import/asterisk-listing.ts'
 import type { Terminal } from '../terminal.ts'
 
 /** A command in the words of Asterisk's console. */
@@ -228,6 +228,15 @@ const commands: readonly ConsoleCommand[] = [
   },
 ]
 
+/**
+ * Splits a line as Asterisk's console does: quotation marks keep spaces together anywhere in a
+ * word, and a backslash makes the next character literal.
+ */
+function wordsOf(line: string): string[] {
+  const words = line.match(/(?:\\.|"(?:\\.|[^"\\])*"?|[^\s"\\])+/g) ?? []
+  return words.map((word) => word.replaceAll(/\\(.)|"/g, '$1'))
+}
+
 /** Understands lines in Asterisk's words, and the commands of `lampfield` that ask a node. */
 export class Console {
   constructor(
@@ -243,10 +252,7 @@ export class Console {
   /** Runs one line, and resolves with an exit code. */
   async execute(line: string): Promise<number> {
     const { stdout } = this.terminal
-    const words = Array.from(
-      line.matchAll(/"([^"]*)"|(\S+)/g),
-      ([, quoted, word = '']) => quoted ?? word,
-    )
+    const words = wordsOf(line)
     const typed = words.join(' ').toLowerCase()
     if (typed === '') return 0
     const name = ({ usage }: Completable): string => usage.replace(/ ?[<[].*/, '')

@@ -1,13 +1,11 @@
 /** The commands for shared values: `lampfield db`. */
-import { createReadStream } from 'node:fs'
 import type { ControlClient } from '../../control/client/client.ts'
-import { importFault, importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
-import type { DatabaseValue, Progress } from '../../control/schemas.ts'
-import { readTextStream } from '../../control/text-file.ts'
-import { LampfieldError } from '../../model/error.ts'
-import { csvOf, rowsOf, type Fault, type Row } from '../import/formats.ts'
-import { expiryColumn, table, type Output, type Terminal } from '../terminal.ts'
-import { query, type Command } from './command.ts'
+import type { Progress } from '../../control/schemas.ts'
+import { invalid } from '../../model/error.ts'
+import { csvOf } from '../import/csv.ts'
+import { familyHint, readImportFile } from '../import/import-file.ts'
+import { counted, expiryColumn, table, warn, type Output, type Terminal } from '../terminal.ts'
+import { query, type Call, type Command } from './command.ts'
 import { forOption, ttlOf } from './duration.ts'
 
 export const valueCommands: readonly Command[] = [
@@ -63,63 +61,76 @@ export const valueCommands: readonly Command[] = [
     usage: 'db export [family]',
     help: 'Prints the shared values as CSV, for a backup or a spreadsheet.',
     examples: ['db export > values.csv'],
-    run: async ({ client, args: [family], terminal }) =>
-      void terminal.stdout.write(csvOf(await client.values(family))),
+    run: exportValues,
   },
   {
     usage: 'db import <file> [family]',
-    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Other keys stay as they are.',
-    examples: ['db import values.csv', 'db import values.csv desk'],
-    run: ({ client, args: [file = '', family], terminal }) =>
-      importFile(client, file, family, terminal),
+    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Without --replace, other keys stay as they are.',
+    options: {
+      '--replace':
+        'also delete the keys of the family that the file lacks, and write only differences',
+      '--encoding <name>': 'the encoding of the file, such as windows-1250 (default: detect it)',
+    },
+    examples: [
+      'db import values.csv',
+      'db import values.csv desk',
+      'db import --replace phone-book.csv cidname',
+    ],
+    run: importValues,
   },
 ]
 
-/** A file with more faults mostly has the same one on each line. */
-const faultsShown = 10
 const valuesPerProgressLine = 10_000
 
-/** Imports the values of a file, or those of one family in it. The path `-` is standard input. */
-async function importFile(
-  client: ControlClient,
-  path: string,
-  family: string | undefined,
-  terminal: Terminal,
-): Promise<void> {
-  const name = path === '-' ? 'standard input' : path
-  const { text } = await readTextStream(
-    path === '-' ? terminal.stdin : createReadStream(path),
-    name,
-    importLimits,
+async function exportValues({ client, args: [family], terminal }: Call): Promise<void> {
+  const values = await client.values(family)
+  terminal.stdout.write(csvOf(values))
+  if (family === undefined || values.length > 0) return
+
+  const keys = (await client.values()).map(({ key }) => key)
+  const isFileName = /\.\w+$/.test(family)
+  const hint = isFileName
+    ? `: to write a file, run "lampfield db export > ${family}"`
+    : familyHint(family, keys)
+  warn(terminal, `there is no family ${family}${hint}`)
+}
+
+async function importValues({
+  client,
+  args: [path = '', family],
+  options,
+  terminal,
+}: Call): Promise<void> {
+  const { stdout, stderr } = terminal
+  const replaces = options['replace'] !== undefined
+  if (replaces && family === undefined)
+    throw invalid('--replace needs a family, as in "lampfield db import --replace FILE cidname"')
+
+  const values = await readImportFile(
+    path,
+    { family, replaces, encoding: options['encoding'] },
+    terminal,
   )
-  const { values, faults } = checked(rowsOf(text), family)
-  if (faults.length > 0) {
-    const shown = faults.slice(0, faultsShown).map(({ line, fault }) => `${name}:${line}: ${fault}`)
-    throw refusal(
-      ...shown,
-      ...(faults.length > faultsShown
-        ? [`and ${counted(faults.length - faultsShown, 'more fault')}`]
-        : []),
-    )
+  const {
+    total,
+    expired,
+    forwardings,
+    deleted = 0,
+    unchanged = 0,
+  } = replaces && family !== undefined
+    ? await client.replaceValues(family, values, progressOn(stderr))
+    : await client.importValues(values, progressOn(stderr))
+
+  stdout.write(`imported ${counted(total - deleted, 'value')}\n`)
+  if (replaces) {
+    stdout.write(`deleted ${counted(deleted, 'value')}\n`)
+    stdout.write(`kept ${counted(unchanged, 'unchanged value')}\n`)
   }
-  if (values.length > importLimits.values)
-    throw refusal(`${name} has more than ${counted(importLimits.values, 'value')}: divide the file`)
-  if (Buffer.byteLength(JSON.stringify({ values })) > importLimits.requestBytes)
-    throw refusal(
-      `the values of ${name} take more than ${importLimits.requestBytes / 1e6} MB as JSON: divide the file`,
-    )
-  if (values.length === 0 && family !== undefined)
-    throw refusal(`${name} has no value of the family ${family}, in which case matters`)
-  const { total, expired, forwardings } = await client.importValues(
-    values,
-    progressOn(terminal.stderr),
-  )
-  terminal.stdout.write(`imported ${counted(total, 'value')}\n`)
-  if (expired > 0) terminal.stdout.write(`skipped ${counted(expired, 'expired value')}\n`)
-  if (forwardings > 0)
-    terminal.stdout.write(
-      `skipped ${counted(forwardings, 'call forwarding')}: the family CF can be set only in Asterisk\n`,
-    )
+  if (expired > 0) stdout.write(`skipped ${counted(expired, 'expired value')}\n`)
+  if (forwardings > 0) {
+    const reason = 'the family CF can be set only in Asterisk'
+    stdout.write(`skipped ${counted(forwardings, 'call forwarding')}: ${reason}\n`)
+  }
 }
 
 /** Resolves with whether the family had a value. */
@@ -134,31 +145,6 @@ async function deleteFamily(
   return total > 0
 }
 
-/** The values of a family, each key once, and all that stands against their import. */
-function checked(
-  rows: readonly (Row | Fault)[],
-  family: string | undefined,
-): { values: DatabaseValue[]; faults: Fault[] } {
-  const byKey = new Map<string, Row>()
-  const faults = rows.flatMap((row): Fault | [] => {
-    if ('fault' in row) return row
-    if (!isInFamily(row.key, family)) return []
-    const first = byKey.get(row.key) ?? row
-    byKey.set(row.key, first)
-    const differs = first.value !== row.value || first.expiresAt !== row.expiresAt
-    const fault =
-      importFault(row) ??
-      (differs
-        ? `line ${first.line} has the same key with another value: remove one of them`
-        : undefined)
-    return fault === undefined ? [] : { line: row.line, fault }
-  })
-  return { values: Array.from(byKey.values(), ({ line, ...value }) => value), faults }
-}
-
-const refusal = (...reasons: readonly string[]): LampfieldError =>
-  new LampfieldError('file-invalid', [...reasons, 'nothing was imported'].join('\n'))
-
 /** Small work is silent. */
 function progressOn(output: Output): (progress: Progress) => void {
   let shown = 0
@@ -168,6 +154,3 @@ function progressOn(output: Output): (progress: Progress) => void {
     output.write(`${done.toLocaleString('en')} of ${counted(total, 'value')}\n`)
   }
 }
-
-const counted = (count: number, noun: string): string =>
-  `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`

@@ -186,6 +186,13 @@ export class ControlClient {
     values: readonly DatabaseValue[],
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> => this.#bulk({ method: 'POST', body: { values } }, onProgress)
+  /** Makes these values the whole content of a family. */
+  replaceValues = (
+    family: string,
+    values: readonly DatabaseValue[],
+    onProgress?: (progress: Progress) => void,
+  ): Promise<Progress> =>
+    this.#bulk({ method: 'PUT', query: { family }, body: { values } }, onProgress)
   deleteValues = (family: string, onProgress?: (progress: Progress) => void): Promise<Progress> =>
     this.#bulk({ method: 'DELETE', query: { family } }, onProgress)
 

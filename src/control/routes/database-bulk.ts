@@ -25,6 +25,9 @@ export const importLimits = {
  */
 const valuesPerStep = 500
 
+/** An expiry travels as the time that is left, so it reads back a little differently. */
+const expiryToleranceMs = 1000
+
 export type Report = (progress: Progress) => void
 
 /**
@@ -62,42 +65,69 @@ export class BulkWriter {
   /** Writes all values anew, but for expired ones and forwardings, which HTTP must not set. */
   import(values: readonly DatabaseValue[], report: Report): Promise<void> {
     return this.#inTurn(async () => {
-      const refused = values.findIndex((value) => importFault(value) !== undefined)
-      if (refused >= 0)
-        throw invalid(
-          `nothing was imported, because of value ${refused + 1}: ${importFault(values[refused]!)}`,
-        )
-      const allowed = values.filter(({ key }) => !key.startsWith(forwardings))
-      const current = allowed.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
+      const { current, skipped } = importable(values)
       this.#demandRoom(current)
-      const skipped = {
-        expired: allowed.length - current.length,
-        forwardings: values.length - allowed.length,
-      }
+
       await changeAll(
-        current,
-        ({ key, value, expiresAt }) =>
-          this.node.set(
-            databaseChannel,
-            key,
-            value,
-            expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) },
-          ),
+        current.map((value) => () => this.#set(value)),
         (done) => report({ done, total: current.length, ...skipped }),
       )
+    })
+  }
+
+  /** Writes the values that differ, and then deletes the other keys: the family is never empty. */
+  replaceFamily(family: string, values: readonly DatabaseValue[], report: Report): Promise<void> {
+    return this.#inTurn(async () => {
+      const { current, skipped } = importable(values)
+      const foreign = values.findIndex(({ key }) => !isInFamily(key, family))
+      if (foreign >= 0)
+        throw invalid(`nothing was imported: value ${foreign + 1} is not in the family ${family}`)
+      if (current.length === 0)
+        throw invalid(
+          `nothing was imported: the family ${family} would be empty. Expired values and the family CF are skipped`,
+        )
+
+      const wanted = new Map(current.map((value) => [value.key, value]))
+      const present = new Map(this.#valuesOf(family).map((value) => [value.key, value]))
+      const changed = [...wanted.values()].filter((value) => !isSame(value, present.get(value.key)))
+      const obsolete = [...present.keys()].filter((key) => !wanted.has(key))
+      this.#demandRoom(changed)
+
+      const changes = [
+        ...changed.map((value) => () => this.#set(value)),
+        ...obsolete.map((key) => () => this.node.unset(databaseChannel, key)),
+      ]
+      const counts = {
+        ...skipped,
+        deleted: obsolete.length,
+        unchanged: wanted.size - changed.length,
+      }
+      await changeAll(changes, (done) => report({ done, total: changes.length, ...counts }))
     })
   }
 
   deleteFamily(family: string, report: Report): Promise<void> {
     return this.#inTurn(async () => {
       if (!/[^/]/.test(family)) throw invalid('name the family to delete, such as desk')
-      const values = this.node.list(databaseChannel).filter(({ key }) => isInFamily(key, family))
+      const values = this.#valuesOf(family)
       await changeAll(
-        values,
-        ({ key }) => this.node.unset(databaseChannel, key),
+        values.map(
+          ({ key }) =>
+            () =>
+              this.node.unset(databaseChannel, key),
+        ),
         (done) => report({ done, total: values.length, expired: 0, forwardings: 0 }),
       )
     })
+  }
+
+  #valuesOf(family: string): DatabaseValue[] {
+    return this.node.list(databaseChannel).filter(({ key }) => isInFamily(key, family))
+  }
+
+  #set({ key, value, expiresAt }: DatabaseValue): Promise<void> {
+    const options = expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) }
+    return this.node.set(databaseChannel, key, value, options)
   }
 
   #inTurn(work: () => Promise<void>): Promise<void> {
@@ -121,20 +151,41 @@ export class BulkWriter {
   }
 }
 
+/** Returns the values to write and the numbers of skipped ones. Throws if any value is refused. */
+function importable(values: readonly DatabaseValue[]) {
+  for (const [at, value] of values.entries()) {
+    const fault = importFault(value)
+    if (fault !== undefined)
+      throw invalid(`nothing was imported, because of value ${at + 1}: ${fault}`)
+  }
+
+  const allowed = values.filter(({ key }) => !key.startsWith(forwardings))
+  const current = allowed.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
+  const skipped = {
+    expired: allowed.length - current.length,
+    forwardings: values.length - allowed.length,
+  }
+  return { current, skipped }
+}
+
+function isSame(wanted: DatabaseValue, present: DatabaseValue | undefined): boolean {
+  if (wanted.value !== present?.value) return false
+  return Math.abs((wanted.expiresAt ?? 0) - (present.expiresAt ?? 0)) < expiryToleranceMs
+}
+
 /**
  * A full disk does not stop it, because the node has such values in memory and writes them later.
  * Its error follows the last step.
  */
 async function changeAll(
-  values: readonly DatabaseValue[],
-  change: (value: DatabaseValue) => Promise<unknown>,
+  changes: readonly (() => Promise<unknown>)[],
   report: (done: number) => void,
 ): Promise<void> {
   let notKept: LampfieldError | undefined
   report(0)
-  for (let done = 0; done < values.length;) {
-    const step = values.slice(done, done + valuesPerStep)
-    for (const result of await Promise.allSettled(step.map(change))) {
+  for (let done = 0; done < changes.length;) {
+    const step = changes.slice(done, done + valuesPerStep)
+    for (const result of await Promise.allSettled(step.map((change) => change()))) {
       if (result.status === 'fulfilled') continue
       const { code, message } = result.reason as LampfieldError
       if (code !== 'not-kept')

@@ -120,6 +120,10 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
   }
 
   const body = Type.Object({ values: Type.Array(DatabaseValue, { maxItems: importLimits.values }) })
+  const upload = {
+    bodyLimit: importLimits.requestBytes,
+    preValidation: async (request: { readonly body: unknown }) => preventCoercion(request.body),
+  }
   const summary =
     'Sets many shared values on all servers, or none if one is refused. It skips expired ones and the family CF'
   const write = about('importValues', summary, Progress).schema
@@ -127,7 +131,7 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
     `${apiRoot}/db`,
     {
       schema: { ...write, body, response: { ...write.response, ...lines } },
-      bodyLimit: importLimits.requestBytes,
+      ...upload,
     },
     async ({ body }, reply) => {
       const progress = await progressOf((report) => writer.import(body.values, report))
@@ -138,6 +142,23 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
   const querystring = Type.Object({
     family: Type.String({ description: 'Such as `desk` or `AMPUSER/100`.' }),
   })
+  const replace = about(
+    'replaceValues',
+    'Replaces the values of a family on all servers, and writes only the differences',
+    Progress,
+    { querystring },
+  ).schema
+  app.put(
+    `${apiRoot}/db`,
+    { schema: { ...replace, body, response: { ...replace.response, ...lines } }, ...upload },
+    async ({ query, body }, reply) => {
+      const progress = await progressOf((report) =>
+        writer.replaceFamily(query.family, body.values, report),
+      )
+      return reply.type(linesType).send(progress)
+    },
+  )
+
   const remove = about('deleteValues', 'Deletes all keys of a family on all servers', Progress, {
     querystring,
   }).schema
@@ -149,6 +170,24 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
       return reply.type(linesType).send(progress)
     },
   )
+}
+
+/**
+ * The validator converts what is not a string. It would store null as an empty value and a long
+ * number rounded, and read the null that many clients send for "no expiry" as the year 1970.
+ */
+function preventCoercion(body: unknown): void {
+  const { values } = (body ?? {}) as { readonly values?: unknown }
+  if (!Array.isArray(values)) return
+
+  for (const [at, item] of (values as (Record<string, unknown> | null)[]).entries()) {
+    if (item?.['expiresAt'] === null) delete item['expiresAt']
+
+    const value = item?.['value']
+    const isRounded = typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER
+    if (value === null || isRounded)
+      throw invalid(`nothing was imported, because of value ${at + 1}: send it as a string`)
+  }
 }
 
 /**

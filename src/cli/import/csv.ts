@@ -1,0 +1,127 @@
+/** Reads and writes shared values as CSV, also after a spreadsheet has saved the file. */
+import { CsvError, parse } from 'csv-parse/sync'
+import type { DatabaseValue } from '../../control/schemas.ts'
+import { fieldOf, rowOf, type Fault, type Field, type Row } from './row.ts'
+
+/** In English, German, French and Spanish. */
+const truthValue = 'true|false|wahr|falsch|vrai|faux|verdadero|falso'
+const month =
+  'jan|ene|f[eé][bv]|m[aä]r|a[pvb]r|ma[yi]|ju[nli]|aug|aoû|ago|sep|o[ck]t|nov|d[eéi][cz]'
+
+/**
+ * A spreadsheet runs `=A1`, and makes numbers, dates and truth values of `007`, `+4930123`, `may/1`
+ * and `true`. An apostrophe prevents that, and is still there when the sheet is saved. Each of
+ * these places gets one more, so the import can tell it from those of the text.
+ */
+const guards: readonly (readonly [add: RegExp, remove: RegExp])[] = [
+  ['^', String.raw`'*(?:[^\p{L}']|(?:${truthValue})\s*$|(?:${month})\p{L}*[\s./-]*\d)`],
+  // Where the separator is a semicolon, a cell begins behind it.
+  ['(?<=;)', String.raw`'*\s*[=+@-]`],
+  // The import drops spaces around a cell.
+  [String.raw`(?<=\s)`, "'*$"],
+].map(([before, after]) => [
+  new RegExp(`${before}(?=${after})`, 'giu'),
+  new RegExp(`${before}'(?=${after})`, 'giu'),
+])
+
+const guarded = (text: string): string =>
+  guards.reduce((result, [add]) => result.replace(add, "'"), text)
+const unguarded = (cell: string): string =>
+  guards.reduceRight((result, [, remove]) => result.replace(remove, ''), cell)
+
+/** With a byte-order mark, without which Excel does not read UTF-8. */
+export function csvOf(values: readonly DatabaseValue[]): string {
+  const cell = (text: string): string =>
+    /[",;]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
+  const lines = values.map(({ key, value, expiresAt }) =>
+    [key, value, expiresAt === undefined ? '' : new Date(expiresAt).toISOString()]
+      .map((text) => cell(guarded(text)))
+      .join(','),
+  )
+  return `\ufeff${['key,value,expires', ...lines].join('\n')}\n`
+}
+
+/** The header and the rows are parsed alike. */
+const dialect = { record_delimiter: '\n', trim: true, relax_column_count: true, relax_quotes: true }
+const delimiters = [',', ';', '\t', '|']
+
+/** A quoted title of a column can have line breaks. */
+const headerMaxLines = 10
+
+/** Spreadsheets write a long number as `4.93012E+11` or `4,93012345678901E+018`. */
+const roundedNumber = /^[+-]?\d([.,]\d+)?E\+\d{2,3}$/i
+
+interface Header {
+  readonly delimiter: string
+  readonly fields: readonly (Field | undefined)[]
+}
+
+/** Returns the header that begins at this index of the lines, if there is one. */
+export function headerAt(lines: readonly string[], at: number): Header | undefined {
+  const line = lines[at] ?? ''
+  const hasOpenQuote = line.split('"').length % 2 === 0
+  const text = hasOpenQuote ? lines.slice(at, at + headerMaxLines).join('\n') : line
+  if (!/key/i.test(text)) return undefined
+
+  return delimiters
+    .map((delimiter) => ({ delimiter, fields: firstRecord(text, delimiter).map(fieldOf) }))
+    .find(({ fields }) => fields.includes('key') && fields.includes('value'))
+}
+
+function firstRecord(text: string, delimiter: string): string[] {
+  try {
+    return parse(text, { ...dialect, delimiter, to: 1 })[0] ?? []
+  } catch (error) {
+    if (error instanceof CsvError) return []
+    throw error
+  }
+}
+
+/** Reads a text that begins with its header. */
+export function csvRows(
+  text: string,
+  firstLine: number,
+  { delimiter, fields }: Header,
+): (Row | Fault)[] {
+  const twice = fields.find((field, at) => field !== undefined && fields.indexOf(field) < at)
+  if (twice !== undefined)
+    return [{ line: firstLine, fault: `there are two columns for ${twice}: rename or remove one` }]
+
+  const rows: (Row | Fault)[] = []
+  let line = firstLine
+  const take = (record: string[]): null => {
+    // Spaces are also dropped inside quotation marks, which a spreadsheet sets around some cells.
+    const cells = record.map((cell) => cell.trim())
+    if (line > firstLine && cells.some(Boolean)) rows.push(csvRow(line, fields, cells))
+
+    line += record.join('').split('\n').length
+    return null
+  }
+
+  try {
+    parse(text, { ...dialect, delimiter, on_record: take })
+  } catch (error) {
+    if (!(error instanceof CsvError)) throw error
+    rows.push({
+      line,
+      fault:
+        'the quotation marks do not match: put them around the whole cell, and write each one inside it twice',
+    })
+  }
+  return rows
+}
+
+function csvRow(line: number, fields: Header['fields'], cells: readonly string[]): Row | Fault {
+  if (cells.slice(fields.length).some(Boolean)) {
+    const remedy = 'put a value that contains the separator in quotation marks'
+    return { line, fault: `there are more cells than in the header: ${remedy}` }
+  }
+
+  const rounded = cells.find((cell, at) => fields[at] !== undefined && roundedNumber.test(cell))
+  if (rounded !== undefined) {
+    const remedy = 'format the column as text, and enter the number again'
+    return { line, fault: `a spreadsheet has rounded this number to ${rounded}: ${remedy}` }
+  }
+
+  return rowOf(line, fields, cells.map(unguarded))
+}

@@ -1,0 +1,72 @@
+/** What the readers of all formats return, and the named fields that CSV and JSON share. */
+import type { DatabaseValue } from '../../control/schemas.ts'
+
+/** A value of a file. Lines count from 1. */
+export interface Row extends DatabaseValue {
+  readonly line: number
+}
+
+export interface Fault {
+  readonly line: number
+  /** What is wrong, and the remedy. */
+  readonly fault: string
+  /**
+   * Whether it only suggests that values are missing. An import then warns, but a replacement is
+   * refused, because it would delete them.
+   */
+  readonly isWarning?: boolean
+}
+
+export type Field = 'family' | 'key' | 'value' | 'expires'
+
+/** The field that a column or a property names, in any case and spelling. Others are comments. */
+export function fieldOf(name: string): Field | undefined {
+  const letters = name.toLowerCase().replaceAll(/[^a-z]/g, '')
+  return letters.startsWith('expir')
+    ? 'expires'
+    : (['family', 'key', 'value'] as const).find((field) => field === letters)
+}
+
+export function rowOf(
+  line: number,
+  fields: readonly (Field | undefined)[],
+  cells: readonly unknown[],
+): Row | Fault {
+  const cell = (field: Field): unknown => cells[fields.indexOf(field)]
+  const family = cell('family') ?? ''
+  const key = cell('key')
+  const value = cell('value')
+  const expires = cell('expires') ?? ''
+
+  if (key === undefined || value === undefined)
+    return { line, fault: `the ${key === undefined ? 'key' : 'value'} is missing` }
+  if (typeof family !== 'string' || typeof key !== 'string' || typeof value !== 'string')
+    return { line, fault: 'key and value must be strings: put them in quotation marks' }
+
+  const row = { line, key: (family === '' ? key : `${family}/${key}`).replace(/^\//, ''), value }
+  if (expires === '') return row
+
+  const expiresAt = timeOf(String(expires))
+  if (!Number.isNaN(expiresAt)) return { ...row, expiresAt }
+  return {
+    line,
+    fault:
+      'the expiry is not a time: write it as 2031-12-24 18:00 (local) or 2031-12-24T17:00Z, or leave it empty',
+  }
+}
+
+/**
+ * Reads ISO 8601, or milliseconds since 1970. Anything else is NaN: 01/02 is another day in each
+ * country, and seconds would look expired.
+ */
+function timeOf(text: string): number {
+  if (/^\d{13}(\.\d+)?$/.test(text)) return Number(text)
+  const [, day, time] =
+    /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:Z|[+-]\d\d:?\d\d)?)$/.exec(
+      text.toUpperCase(),
+    ) ?? []
+  // Date takes February 30 for a day in March.
+  return day !== undefined && new Date(day).getUTCDate() === Number(day.slice(-2))
+    ? Date.parse(`${day}T${time}`)
+    : Number.NaN
+}
