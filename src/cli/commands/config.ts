@@ -72,13 +72,14 @@ function tokenFaults({ general }: Settings, views: readonly SettingView[]): Find
 }
 
 /** A node also runs with a hook that cannot be started. */
-function hookFaults({ hooks: { onChange } }: Settings, views: readonly SettingView[]): Finding[] {
-  const fault = onChange === undefined ? undefined : hookFault(onChange)
-  if (fault === undefined) return []
-  return [
-    {
-      source: views.find(({ name }) => name === 'hooks.on_change')!.source,
-      sentence: `${onChange} cannot run: ${fault}`,
-    },
-  ]
+function hookFaults({ hooks }: Settings, views: readonly SettingView[]): Finding[] {
+  const programs: Record<string, string | undefined> = {
+    'hooks.on_change': hooks.onChange,
+    'hooks.on_alarm': hooks.onAlarm,
+  }
+  return views.flatMap(({ name, source }) => {
+    const program = programs[name]
+    const fault = program === undefined ? undefined : hookFault(program)
+    return fault === undefined ? [] : [{ source, sentence: `${program} cannot run: ${fault}` }]
+  })
 }

@@ -26,17 +26,30 @@ export class Restart {
     return Math.min(mostMs, Math.max(leastMs, spare * this.#lastMs))
   }
 
+  /** Whether this process is the second half of a planned restart. It is false after `end`. */
+  isPlanned(): boolean {
+    return this.#passedMs() !== undefined
+  }
+
   /** The node runs. Returns whether this was a planned restart, which others wait for. */
   end(): boolean {
-    let passedMs = Number.NaN
+    const passedMs = this.#passedMs()
+    this.#lastMs = passedMs ?? performance.now()
     try {
-      passedMs = Date.now() - Number(readFileSync(this.#file, 'utf8'))
       rmSync(this.#file)
     } catch {
-      // It was not.
+      // No restart had begun.
     }
-    const isPlanned = passedMs >= 0 && passedMs < mostMs
-    this.#lastMs = isPlanned ? passedMs : performance.now()
-    return isPlanned
+    return passedMs !== undefined
+  }
+
+  /** Returns the time since `begin`, or undefined if no restart is under way. */
+  #passedMs(): number | undefined {
+    try {
+      const passedMs = Date.now() - Number(readFileSync(this.#file, 'utf8'))
+      return passedMs >= 0 && passedMs < mostMs ? passedMs : undefined
+    } catch {
+      return undefined
+    }
   }
 }

@@ -23,8 +23,11 @@ import {
   type Flags,
   type SettingView,
 } from '../configuration/configuration.ts'
-import { Hooks } from './hooks.ts'
+import { AlarmHook } from './alarm-hook.ts'
+import { ChangeHook } from './change-hook.ts'
+import { HookRunner } from './hook-runner.ts'
 import { createLogger } from './log.ts'
+import { explainOwnership } from './ownership.ts'
 import { Restart } from './restart.ts'
 import { bridgeSettings, type Settings } from '../configuration/settings.ts'
 import { notifySystemd, watchdogMs } from './systemd.ts'
@@ -68,7 +71,8 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
     await service.start(stopping.signal)
     if (!stopping.signal.aborted) await once(stopping.signal, 'abort')
   } catch (error) {
-    if (!stopping.signal.aborted) throw error
+    if (!stopping.signal.aborted)
+      throw explainOwnership(error, configuration.settings.general.dataDir)
   } finally {
     // systemd sends SIGUSR2 for a restart.
     await service.stop(stopping.signal.reason === 'SIGUSR2')
@@ -79,7 +83,9 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
 class Service {
   readonly #node: Node
   readonly #bridge: Bridge | undefined
-  readonly #hooks: Hooks
+  readonly #hookRunner: HookRunner
+  readonly #changeHook: ChangeHook
+  readonly #alarmHook: AlarmHook
   readonly #restart: Restart
   #control: ControlServer | undefined
   readonly #logger: Logger
@@ -133,13 +139,17 @@ class Service {
         log,
       })
     }
-    this.#hooks = new Hooks(node, log, general.dataDir)
+    this.#hookRunner = new HookRunner(log, general.dataDir)
+    this.#changeHook = new ChangeHook(node, this.#hookRunner, general.dataDir)
+    this.#alarmHook = new AlarmHook(node, this.#hookRunner)
     this.#restart = new Restart(general.dataDir)
   }
 
   async start(signal: AbortSignal): Promise<void> {
     const [node, log] = [this.#node, this.#log]
-    this.#hooks.use(this.#settings.hooks)
+    this.#useHooks(this.#settings.hooks)
+    if (this.#restart.isPlanned()) this.#changeHook.resume()
+
     // The bridge uses the node while it prepares, so the signal must not end the node before.
     const prepare = async (): Promise<void> => {
       await this.#bridge?.prepare()
@@ -147,6 +157,8 @@ class Service {
     }
     await node.start({ prepare })
     this.#bridge?.start()
+    void this.#changeHook.catchUp()
+
     // The page takes the processor for a while. So the others get the states of this node first.
     if (this.#restart.end())
       await node.until(isConnected, { signal: AbortSignal.timeout(meetMaxMs) }).catch(() => {})
@@ -162,7 +174,7 @@ class Service {
         ),
       hints: () => new Map(this.#settings.hints.hint),
       logLevel: this.#logger as { level: LogLevel },
-      counts: () => ({ ...this.#hooks.counts(), ...this.#bridge?.counts() }),
+      counts: () => ({ ...this.#hookRunner.counts, ...this.#bridge?.counts() }),
       asterisk: this.#bridge === undefined ? undefined : () => this.#bridge!.status(),
     }))
     await control.start(httpOptions(this.#settings))
@@ -182,6 +194,11 @@ class Service {
     notifySystemd('READY=1')
     const beatMs = watchdogMs()
     if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1'), beatMs).unref()
+  }
+
+  #useHooks(settings: Settings['hooks'] | undefined): void {
+    this.#changeHook.use(settings)
+    this.#alarmHook.use(settings)
   }
 
   /** All that a firewall must know, but for the page, which has a line of its own. */
@@ -215,7 +232,8 @@ class Service {
    */
   async stop(isRestart: boolean): Promise<void> {
     const returnMs = isRestart ? this.#restart.begin() : 0
-    this.#hooks.use(undefined)
+    if (isRestart) this.#changeHook.save()
+    this.#useHooks(undefined)
     await this.#control?.stop()
     await this.#bridge?.stop({ returns: isRestart })
     await this.#node.stop({ returnMs, handOverMs: isRestart ? 0 : handOverMs })
@@ -227,7 +245,7 @@ class Service {
       if (faults.length > 0) throw faultsError({ faults })
       await this.#control?.useHttp(httpOptions(settings))
       this.#node.usePeers(settings.general.peer)
-      this.#hooks.use(settings.hooks)
+      this.#useHooks(settings.hooks)
       this.#logger.level = settings.general.logLevel
       const changed = views
         .filter(({ value }, at) => value !== this.#views[at]?.value)

@@ -1,0 +1,172 @@
+/** `on_change`: decides for which changes of the cluster state a program runs, and in what order. */
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Node } from '../../cluster/node.ts'
+import { eventNames } from '../../model/built-in-channels.ts'
+import { matcher } from '../../model/name.ts'
+import type { Settings } from '../configuration/settings.ts'
+import type { HookRunner } from './hook-runner.ts'
+
+/** Devices whose changes can wait for a free place. Changes of further devices are dropped. */
+const waitingMax = 10_000
+
+/** After this time the states of the start count as complete, even if the node has not joined. */
+const joinMaxMs = 30_000
+
+/** States as the hook gets them, by channel and key with a space between. */
+type States = ReadonlyMap<string, string>
+
+interface Change {
+  readonly before: string
+  readonly after: string
+  readonly isInitial: boolean
+}
+
+type Phase =
+  /** The node collects the states of the cluster. Each one runs the hook, marked as initial. */
+  | { readonly kind: 'starting' }
+  /** The same after a planned restart. No hook runs until all can be compared with the saved ones. */
+  | { readonly kind: 'resuming'; readonly saved: States | undefined }
+  | { readonly kind: 'running' }
+
+export class ChangeHook {
+  readonly #node: Node
+  readonly #runner: HookRunner
+  /** This file carries the states over a planned restart. */
+  readonly #file: string
+  /** The next run of each device. Changes that come meanwhile are combined into it. */
+  readonly #waiting = new Map<string, Change>()
+  /** A device has one run at a time, so that its changes are reported in order. */
+  readonly #running = new Set<string>()
+  #phase: Phase = { kind: 'starting' }
+  #settings: Settings['hooks'] | undefined
+  #matches: (key: string) => boolean = () => false
+
+  constructor(node: Node, runner: HookRunner, dataDirectory: string) {
+    this.#node = node
+    this.#runner = runner
+    this.#file = join(dataDirectory, 'hook-states')
+
+    node.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
+      if (this.#phase.kind === 'resuming') return
+      const isInitial = this.#phase.kind === 'starting'
+      this.#add(`${channel} ${key}`, {
+        before: argument(before),
+        after: argument(after),
+        isInitial,
+      })
+    })
+  }
+
+  /** Replaces the settings. Without any, no further program is started. */
+  use(settings: Settings['hooks'] | undefined): void {
+    this.#settings = settings
+    this.#matches = matcher(...(settings?.pattern ?? []))
+
+    if (settings?.onChange === undefined) this.#waiting.clear()
+    else this.#runner.check(settings.onChange)
+  }
+
+  /** Continues after a planned restart. Call it before the node starts. */
+  resume(): void {
+    let saved: States | undefined
+    try {
+      saved = new Map(JSON.parse(readFileSync(this.#file, 'utf8')) as [string, string][])
+      rmSync(this.#file)
+    } catch {
+      // The last run had no hook or was of an earlier release, so no change is known.
+    }
+    this.#phase = { kind: 'resuming', saved }
+  }
+
+  /** Waits until the started node has joined, and then reports what changed during a restart. */
+  async catchUp(): Promise<void> {
+    try {
+      await this.#node.until((node) => node.hasJoined(), { signal: AbortSignal.timeout(joinMaxMs) })
+    } catch {
+      // The time is over, or the node has stopped.
+    }
+
+    const saved = this.#phase.kind === 'resuming' ? this.#phase.saved : undefined
+    this.#phase = { kind: 'running' }
+    if (saved === undefined || this.#settings?.onChange === undefined) return
+
+    const current = this.#currentStates()
+    for (const id of new Set([...saved.keys(), ...current.keys()])) {
+      const before = saved.get(id) ?? ''
+      const after = current.get(id) ?? ''
+      if (before !== after) this.#add(id, { before, after, isInitial: false })
+    }
+  }
+
+  /** Saves the states that the hook has seen, for `resume`. Call it before the node stops. */
+  save(): void {
+    try {
+      rmSync(this.#file, { force: true })
+      if (this.#settings?.onChange === undefined) return
+
+      const seen = this.#phase.kind === 'resuming' ? this.#phase.saved : this.#reportedStates()
+      if (seen !== undefined) writeFileSync(this.#file, JSON.stringify([...seen]))
+    } catch {
+      // The next run then misses the changes during this restart.
+    }
+  }
+
+  #reportedStates(): States {
+    const states = this.#currentStates()
+    for (const [id, { before }] of this.#waiting) states.set(id, before)
+    return states
+  }
+
+  /** The result includes keys outside `pattern`, because a restart can change that setting. */
+  #currentStates(): Map<string, string> {
+    const states = new Map<string, string>()
+    for (const { channel, subscribe } of this.#node.channels()) {
+      if (!subscribe || !eventNames.some((name) => name === channel)) continue
+      for (const [key, value] of this.#node.snapshot(channel))
+        states.set(`${channel} ${key}`, argument(value))
+    }
+    return states
+  }
+
+  #add(id: string, change: Change): void {
+    if (this.#settings?.onChange === undefined) return
+    const [channel, key] = channelAndKey(id)
+    const isWanted = this.#settings.channel.some((name) => name === channel) && this.#matches(key)
+    if (!isWanted) return
+
+    const earlier = this.#waiting.get(id)
+    if (earlier === undefined && this.#waiting.size >= waitingMax)
+      this.#runner.counts.hook_changes_dropped += 1
+    else this.#waiting.set(id, { ...change, before: (earlier ?? change).before })
+    this.#runWaiting()
+  }
+
+  #runWaiting(): void {
+    const { onChange: program, concurrency = 0, timeLimitS = 0 } = this.#settings ?? {}
+    for (const [id, { before, after, isInitial }] of this.#waiting) {
+      if (program === undefined || this.#running.size >= concurrency) return
+      if (this.#running.has(id)) continue
+
+      this.#waiting.delete(id)
+      this.#running.add(id)
+      const args = [...channelAndKey(id), before, after]
+      void this.#runner.run({ program, args, cause: id, timeLimitS, isInitial }).finally(() => {
+        this.#running.delete(id)
+        this.#runWaiting()
+      })
+    }
+  }
+}
+
+/** The name of a channel has no space. */
+function channelAndKey(id: string): [channel: string, key: string] {
+  const space = id.indexOf(' ')
+  return [id.slice(0, space), id.slice(space + 1)]
+}
+
+/** Device states as they are, other values as JSON, and nothing as an empty argument. */
+function argument(value: unknown): string {
+  if (value === undefined) return ''
+  return typeof value === 'string' ? value : JSON.stringify(value)
+}
