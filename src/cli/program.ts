@@ -115,13 +115,14 @@ export const commands: readonly Command[] = [
 
 /**
  * Verbs of other daemons, and what does their work here. By their spelling, the parser would
- * suggest `start`.
+ * suggest `start` or `db get`.
  */
 const otherVerbs = {
   status:
     '"lampfield check" says whether all is well, "lampfield members" lists the servers, and "lampfield asterisk status" shows the bridge',
   stop: 'run "systemctl stop lampfield", or send SIGTERM to the node',
   restart: 'run "systemctl restart lampfield"',
+  'db set': 'run "lampfield db put FAMILY KEY VALUE"',
 }
 
 /**
@@ -196,11 +197,7 @@ function createParser(
   for (const [flag, text] of Object.entries(commonFlags)) program.option(flag, text)
   for (const command of [...commands, completeCommand, packageCommand]) {
     const { usage, help, options = {}, examples = [] } = command
-    const [, group, own = usage] = /^(\w+) (\w.*)$/.exec(usage) ?? []
-    const parent =
-      group === undefined
-        ? program
-        : (program.commands.find((one) => one.name() === group) ?? program.command(group))
+    const { parent, own } = placeOf(program, usage)
     const parsed = parent
       .command(own, { hidden: !commands.includes(command) })
       .summary(help.replace(/\.( .*)?$/, ''))
@@ -216,14 +213,24 @@ function createParser(
   }
   for (const [verb, remedy] of Object.entries(otherVerbs)) {
     const refuse = (): never => program.error(`error: unknown command '${verb}': ${remedy}`)
-    program
-      .command(verb, { hidden: true })
+    const { parent, own } = placeOf(program, verb)
+    parent
+      .command(own, { hidden: true })
       .helpOption(false)
       .allowUnknownOption()
       .allowExcessArguments()
       .action(refuse)
   }
   return program
+}
+
+/** Returns the parser that a command such as `db get <key>` belongs to, and its usage there. */
+function placeOf(program: Parser, usage: string): { parent: Parser; own: string } {
+  const [, group, own = usage] = /^(\w+) (\w.*)$/.exec(usage) ?? []
+  if (group === undefined) return { parent: program, own }
+
+  const parent = program.commands.find((one) => one.name() === group) ?? program.command(group)
+  return { parent, own }
 }
 
 /** The Debian package calls it. */

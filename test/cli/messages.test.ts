@@ -1,9 +1,19 @@
 /** A mistake at the command line or in a file gets a message with its true cause. */
-import { mkdirSync, mkdtempSync, openSync, closeSync, writeFileSync } from 'node:fs'
+import { spawnSync } from 'node:child_process'
+import {
+  chmodSync,
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  closeSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, test, vi } from 'vitest'
+import { bundle } from '../bundle.ts'
 import { ServedNode } from '../control/served-node.ts'
-import { makeDirectory } from '../machine.ts'
+import { has, makeDirectory } from '../machine.ts'
 import { cli, startNode, type CliResult } from './cli.ts'
 
 const directory = makeDirectory()
@@ -54,6 +64,11 @@ test.for([
   const { code, out } = await check(`[hooks]\non_change = ${hookWith(text)}`)
   expect(out).toMatch(message)
   expect(code).toBe(Number(message.source.includes('cannot')))
+})
+
+test('config check also reads the hook for alarms', async () => {
+  const { out } = await check(`[hooks]\non_alarm = ${hookWith('#!/bin/sh\r\n')}`)
+  expect(out).toMatch(/:2: .* cannot run: it has Windows line ends/)
 })
 
 test('a node runs with a hook that cannot be started, and logs why', async (t) => {
@@ -108,8 +123,9 @@ test.for([
   ['status', 'lampfield check'],
   ['stop', 'systemctl stop'],
   ['restart', 'systemctl restart'],
+  ['db set desk 104 5001', 'db put'],
 ])('"lampfield %s" leads to "%s", and not to a second node', async ([verb, remedy]) => {
-  const { code, err } = await cli([verb!])
+  const { code, err } = await cli(verb!.split(' '))
   expect([code, err.includes(remedy!), err.includes('Did you mean')]).toEqual([2, true, false])
 })
 
@@ -123,4 +139,75 @@ test('asterisk setup says that there is no Asterisk, and asterisk status leads t
   expect((await ask('asterisk', 'status')).err).toMatch(
     /no bridge to an Asterisk: run "lampfield asterisk setup"/,
   )
+})
+
+test('explain says that an unknown device has no state', async () => {
+  expect((await ask('explain', 'PJSIP/300')).out).toMatch(/^PJSIP\/300 has no state\. /)
+})
+
+test.for([
+  [
+    'backup.csv',
+    'there is no family backup.csv: to write a file, run "lampfield db export > backup.csv"',
+  ],
+  ['Room', 'there is no family Room: case matters, and there is a key room/1'],
+] as const)('"db export %s" warns, and prints what it did before', async ([family, warning]) => {
+  await served.node.set('shared_db', 'room/1', 'x')
+  expect(await ask('db', 'export', family)).toEqual({
+    code: 0,
+    out: 'key,value,expires\n',
+    err: `lampfield: warning: ${warning}\n`,
+  })
+})
+
+test('a device without a provider is set, with a hint at Custom:', async () => {
+  expect(await ask('set', 'night', 'INUSE')).toEqual({
+    code: 0,
+    out: '',
+    err: expect.stringContaining('Custom:night'),
+  })
+  expect(served.node.get('device_state', 'night')).toBe('INUSE')
+})
+
+test('a check that passes on a single server prints a note, and no alarm', async () => {
+  vi.spyOn(served.node, 'check').mockResolvedValueOnce({
+    agreed: true,
+    members: [],
+    alarms: ['No other server was heard'],
+  })
+  expect(await ask('check')).toMatchObject({
+    code: 0,
+    out: 'note: No other server was heard\nno other server is known\n',
+  })
+})
+
+test('after a run as root, the start of the service advises chown', async (t) => {
+  if (!has('root')) t.skip()
+  const nobody = 65_534
+  const data = join(directory, 'service')
+  chmodSync(directory, 0o755)
+  mkdirSync(data)
+  chownSync(data, nobody, nobody)
+  await (await startNode(data)).stop()
+  chmodSync(join(data, 'store'), 0o750)
+
+  const args = [
+    await bundle('src/cli/main.ts'),
+    'start',
+    '--data-dir',
+    data,
+    '--no-mdns',
+    '--listen',
+    '127.0.0.1:0',
+  ]
+  const { status, stderr } = spawnSync(process.execPath, args, {
+    uid: nobody,
+    gid: nobody,
+    env: {},
+    encoding: 'utf8',
+    timeout: 60_000,
+  })
+
+  expect(stderr).toContain(`chown -R ${nobody} '${data}'`)
+  expect(status).toBe(1)
 })

@@ -46,7 +46,10 @@ export const changeCommands: readonly Command[] = [
       const { channel, key, value, rule, entries, expiresAt } = explanation
       const history = 'history' in explanation ? historyText(explanation.history, output) : []
       const until = expiresAt === undefined ? '' : ` until ${dateText(expiresAt)}`
-      const now = `${key} is ${paint(output, valueText(channel, value) || 'empty')}${until}. ${rule}`
+      const isUnset = value === null || value === undefined
+      const now = isUnset
+        ? `${key} has no ${channel === 'device_state' ? 'state' : 'value'}. ${rule}`
+        : `${key} is ${paint(output, valueText(channel, value) || 'empty')}${until}. ${rule}`
       const reports = table(output, entries, {
         SERVER: ({ name }) => name,
         ENTITY: ({ entity }) => entity,

@@ -1,7 +1,7 @@
 /** The commands for device states and hints. */
 import type { ControlClient } from '../../control/client/client.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
-import { paint, table, timeText } from '../terminal.ts'
+import { paint, table, timeText, warn } from '../terminal.ts'
 import { query, type Command } from './command.ts'
 import { forOption, ttlOf } from './duration.ts'
 
@@ -63,8 +63,13 @@ export const deviceCommands: readonly Command[] = [
     help: 'Sets the state that this server reports for a device. A Custom: state is kept on disk.',
     options: forOption,
     examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
-    run: ({ client, args: [device = '', state = ''], options }) =>
-      client.setDeviceState(device, parseDeviceState(state), ttlOf(options)),
+    async run({ client, args: [device = '', state = ''], options, terminal }) {
+      await client.setDeviceState(device, parseDeviceState(state), ttlOf(options))
+
+      const hasProvider = /[:/]/.test(device)
+      if (!hasProvider)
+        warn(terminal, `no hint of Asterisk can show ${device}: did you mean Custom:${device}?`)
+    },
   },
   {
     usage: 'unset <device>',

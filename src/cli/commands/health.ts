@@ -15,10 +15,8 @@ export const healthCommands: readonly Command[] = [
     async ask(client, _, options, env) {
       const { others = '0' } = options
       const [report, bridge] = await Promise.all([client.check(), bridgeStatus(client)])
-      const [wanted, agreeing] = [
-        wholeNumber(others, 0, 1000),
-        report.members.filter(({ verdict }) => verdict === 'agrees').length,
-      ]
+      const wanted = wholeNumber(others, 0, 1000)
+      const agreeing = report.members.filter(({ verdict }) => verdict === 'agrees').length
       const missing =
         agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
       const alarms = [...report.alarms, ...(bridge?.problems ?? []), ...missing]
@@ -36,7 +34,10 @@ export const healthCommands: readonly Command[] = [
           `${name} (${entity}) ${paint(output, verdict)}`,
           ...findings.map((finding) => `  ${finding}`),
         ]),
-        ...alarms.map((alarm) => paint(output, `alarm: ${alarm}`, 'red')),
+        // A check passes only if its one alarm is that this server may be the only one.
+        ...alarms.map((alarm) =>
+          agreed ? `note: ${alarm}` : paint(output, `alarm: ${alarm}`, 'red'),
+        ),
         ...notes.map((note) => `note: ${note}`),
         conclusionOf(
           agreed,

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { pjsipConf } from '../../asterisk/pjsip-conf.ts'
-import { LampfieldError } from '../../model/error.ts'
+import { CommandError } from '../command-error.ts'
 import { newClusterKey } from '../configuration/cluster-key.ts'
 import { faultsError, readConfiguration, systemConfFile } from '../configuration/configuration.ts'
 import { bridgeSettings } from '../configuration/settings.ts'
@@ -42,16 +42,14 @@ export const installationCommands: readonly Command[] = [
     async run({ args: [file = ''], terminal }) {
       // Its nodes could not connect any more.
       if (existsSync(file))
-        throw new LampfieldError(
-          'data-directory-unusable',
+        throw new CommandError(
           `${file} exists, and a key is never overwritten: give another name, or move the file away`,
         )
       try {
         mkdirSync(dirname(resolve(file)), { recursive: true })
         writeFileSync(file, newClusterKey(), { flag: 'wx', mode: 0o600 })
       } catch (cause) {
-        throw new LampfieldError(
-          'data-directory-unusable',
+        throw new CommandError(
           `${file} cannot be written (${(cause as Error).message}): choose another place`,
           { cause },
         )

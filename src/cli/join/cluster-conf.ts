@@ -7,6 +7,7 @@ import { existsSync, realpathSync, statSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { invalid, LampfieldError } from '../../model/error.ts'
+import { CommandError } from '../command-error.ts'
 import { clusterKeyText, readClusterKeys } from '../configuration/cluster-key.ts'
 import { readConf, type ConfEntry } from '../configuration/conf-file.ts'
 import { faultsError, readConfiguration } from '../configuration/configuration.ts'
@@ -42,10 +43,7 @@ export function writeClusterConf(
       draft.write(config, inUtf8(text), `write ${added.map((line) => `"${line}"`).join(', ')}`)
     const { obstacles } = draft
     if (obstacles.length > 0)
-      throw new LampfieldError(
-        'data-directory-unusable',
-        [...obstacles, 'Nothing was changed.'].join('\n'),
-      )
+      throw new CommandError([...obstacles, 'Nothing was changed.'].join('\n'))
     draft.apply()
     const { settings, faults } = readConfiguration({ config, keyFile }, {})
     if (faults.length > 0) throw invalid(`${faultsError({ faults }).message}\nnothing was changed`)
@@ -60,14 +58,10 @@ export function writeClusterConf(
     ]
   } catch (cause) {
     draft.restore()
-    if (cause instanceof LampfieldError) throw cause
+    if (cause instanceof LampfieldError || cause instanceof CommandError) throw cause
     const { code, message } = cause as NodeJS.ErrnoException
     const remedy = code === 'EACCES' || code === 'EPERM' ? ': run this command as root' : ''
-    throw new LampfieldError(
-      'data-directory-unusable',
-      `${dirname(keyFile)} cannot be written (${message})${remedy}`,
-      { cause },
-    )
+    throw new CommandError(`${dirname(keyFile)} cannot be written (${message})${remedy}`, { cause })
   }
 }
 

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process'
 import { lstatSync, statSync } from 'node:fs'
 import { stripVTControlCharacters } from 'node:util'
 import type { Address } from '../../asterisk/settings.ts'
-import { LampfieldError } from '../../model/error.ts'
+import { CommandError } from '../command-error.ts'
 
 /** A reload with thousands of phones ends within this time. */
 const answerMaxMs = 30_000
@@ -76,12 +76,10 @@ export async function asterisk(command: string, maxMs: number = answerMaxMs): Pr
   const { code, isLate, output } = await execute('asterisk', ['-rx', command], maxMs)
   if (code === 0) return output
   if (output === 'spawn asterisk ENOENT')
-    throw new LampfieldError(
-      'peer-unreachable',
+    throw new CommandError(
       'the program asterisk is not in PATH: install Asterisk first, and run this command as root',
     )
-  throw new LampfieldError(
-    'peer-unreachable',
+  throw new CommandError(
     isLate
       ? `Asterisk runs, but its console does not answer "${command}": restart Asterisk`
       : `Asterisk must run, and this command needs root. ${output.trim()}`,

@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline/promises'
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import type { Check } from '../../control/schemas.ts'
-import { LampfieldError } from '../../model/error.ts'
+import { CommandError } from '../command-error.ts'
 import type { Call } from '../commands/command.ts'
 import { paint, type Output, type Terminal } from '../terminal.ts'
 import { firewallRemedy } from './freepbx.ts'
@@ -96,7 +96,7 @@ async function disconnect(
 
 function refuseObstacles({ obstacles }: Site): void {
   if (obstacles.length > 0)
-    throw new LampfieldError('peer-unreachable', [...obstacles, 'Nothing was changed.'].join('\n'))
+    throw new CommandError([...obstacles, 'Nothing was changed.'].join('\n'))
 }
 
 function showPlan({ draft: { changes } }: Site, stdout: Output, modules: readonly string[]): void {

@@ -5,6 +5,7 @@
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import { LampfieldError } from '../../model/error.ts'
+import { CommandError } from '../command-error.ts'
 import type { Flags } from '../configuration/configuration.ts'
 import { followLogs } from './logs.ts'
 import { NodeConf } from './node-conf.ts'
@@ -25,9 +26,7 @@ export async function asteriskStatus(
   const status = await client.asterisk<BridgeStatus>().catch(async (error: unknown) => {
     if (!(error instanceof LampfieldError)) throw error
     const causes = await diagnose(undefined, flags, env)
-    throw causes.length === 0
-      ? error
-      : new LampfieldError('peer-unreachable', [error.message, ...causes].join('\n'))
+    throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
   return { ...status, problems: [...(await diagnose(status, flags, env)), ...status.problems] }
 }
@@ -76,8 +75,8 @@ async function diagnose(
     const quote = await followLogs(site, recentBytes)
     return [...quote([node.settings.sipListen.host]), ...site.suspects]
   } catch (error) {
-    if (error instanceof LampfieldError || (error as NodeJS.ErrnoException).code === 'EACCES')
-      return []
+    const isExplained = error instanceof LampfieldError || error instanceof CommandError
+    if (isExplained || (error as NodeJS.ErrnoException).code === 'EACCES') return []
     throw error
   }
 }

@@ -8,6 +8,7 @@ import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import { addressText } from '../../asterisk/settings.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import { LampfieldError } from '../../model/error.ts'
+import { CommandError } from '../command-error.ts'
 import { Draft } from '../files/draft.ts'
 import type { Output } from '../terminal.ts'
 import { followLogs } from './logs.ts'
@@ -131,8 +132,7 @@ export class Transaction {
       this.#site.draft.restore()
     } catch (cause) {
       const remedy = 'Remove the cause, and run the setup again, or with --undo'
-      throw new LampfieldError(
-        'data-directory-unusable',
+      throw new CommandError(
         `The setup failed, and cannot restore all files: ${(cause as Error).message}. ${remedy}.`,
         { cause },
       )
