@@ -59,7 +59,7 @@ test('a planned restart runs the hook only for what changed, and another start m
   const peer = ['--peer', other.addresses()[0]!]
 
   const first = await server.start(...peer)
-  await server.ask('check')
+  await expect.poll(server.lines).toHaveLength(4)
   await server.ask('set Custom:both NOT_INUSE')
   await server.ask('set Custom:own BUSY')
   await expect.poll(server.lines).toContainEqual(expect.stringContaining('Custom:own'))
