@@ -7,17 +7,17 @@ import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import { isDeepStrictEqual, promisify } from 'node:util'
 import { hostOf, isLoopback, parsePeer, peerText } from '../../cluster/network/address.ts'
-import type { ControlClient } from '../../control/client.ts'
+import type { ControlClient } from '../../control/client/client.ts'
 import type { Member } from '../../control/schemas.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
-import { readClusterKeys } from '../cluster-key.ts'
-import type { Call } from '../commands.ts'
+import { readClusterKeys } from '../configuration/cluster-key.ts'
+import type { Call } from '../commands/command.ts'
 import {
   configurationFile,
   faultsError,
   readConfiguration,
   systemConfFile,
-} from '../configuration.ts'
+} from '../configuration/configuration.ts'
 import type { Terminal } from '../terminal.ts'
 import { writeClusterConf } from './cluster-conf.ts'
 import { hasLine, lineOf, readInvitation, type Invitation } from './invitation.ts'

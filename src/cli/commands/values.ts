@@ -1,0 +1,156 @@
+/** The commands for shared values: `lampfield db`. */
+import type { ControlClient } from '../../control/client/client.ts'
+import type { Progress } from '../../control/schemas.ts'
+import { invalid } from '../../model/error.ts'
+import { csvOf } from '../import/csv.ts'
+import { familyHint, readImportFile } from '../import/import-file.ts'
+import { counted, expiryColumn, table, warn, type Output, type Terminal } from '../terminal.ts'
+import { query, type Call, type Command } from './command.ts'
+import { forOption, ttlOf } from './duration.ts'
+
+export const valueCommands: readonly Command[] = [
+  query({
+    usage: 'db show [family]',
+    help: 'Lists the shared values: strings that all servers store for their dialplans.',
+    examples: ['db show desk'],
+    ask: (client, [family]) => client.values(family),
+    show: (values, output) =>
+      values.length === 0
+        ? 'there is no such value'
+        : table(output, values, {
+            KEY: ({ key }) => key,
+            VALUE: ({ value }) => value,
+            ...expiryColumn(values),
+          }),
+  }),
+  {
+    usage: 'db get <family> <key>',
+    help: 'Prints a shared value. Exits with 1 if there is no such key.',
+    examples: ['db get desk 104'],
+    async run({ client, args, terminal: { stdout, stderr } }) {
+      const found = await client.value(args.join('/'))
+      if (found === undefined) stderr.write(`there is no key ${args.join('/')}\n`)
+      else stdout.write(`${found.value}\n`)
+      return found !== undefined
+    },
+  },
+  {
+    usage: 'db put <family> <key> <value>',
+    help: 'Sets a shared value on all servers. It stays until it is changed, even if this server stops or crashes.',
+    options: forOption,
+    examples: ['db put desk 104 5001'],
+    run: ({ client, args: [family, key, value = ''], options }) =>
+      client.putValue(`${family}/${key}`, value, ttlOf(options)),
+  },
+  {
+    usage: 'db del <family> <key>',
+    help: 'Deletes a shared value on all servers.',
+    examples: ['db del desk 104'],
+    async run({ client, args, terminal }) {
+      if (!(await client.deleteValue(args.join('/'))))
+        terminal.stderr.write(`there is no key ${args.join('/')}\n`)
+    },
+  },
+  {
+    usage: 'db deltree <family> [keytree]',
+    help: 'Deletes all shared values of a family on all servers. Exits with 1 if there is none.',
+    examples: ['db deltree desk', 'db deltree AMPUSER 104'],
+    run: ({ client, args, terminal }) => deleteFamily(client, args.join('/'), terminal),
+  },
+  {
+    usage: 'db export [family]',
+    help: 'Prints the shared values as CSV, for a backup or a spreadsheet.',
+    examples: ['db export > values.csv'],
+    run: exportValues,
+  },
+  {
+    usage: 'db import <file> [family]',
+    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Without --replace, other keys stay as they are.',
+    options: {
+      '--replace':
+        'also delete the keys of the family that the file lacks, and write only differences',
+      '--encoding <name>': 'the encoding of the file, such as windows-1250 (default: detect it)',
+    },
+    examples: [
+      'db import values.csv',
+      'db import values.csv desk',
+      'db import --replace phone-book.csv cidname',
+    ],
+    run: importValues,
+  },
+]
+
+const valuesPerProgressLine = 10_000
+
+async function exportValues({ client, args: [family], terminal }: Call): Promise<void> {
+  const values = await client.values(family)
+  terminal.stdout.write(csvOf(values))
+  if (family === undefined || values.length > 0) return
+
+  const keys = (await client.values()).map(({ key }) => key)
+  const isFileName = /\.\w+$/.test(family)
+  const hint = isFileName
+    ? `: to write a file, run "lampfield db export > ${family}"`
+    : familyHint(family, keys)
+  warn(terminal, `there is no family ${family}${hint}`)
+}
+
+async function importValues({
+  client,
+  args: [path = '', family],
+  options,
+  terminal,
+}: Call): Promise<void> {
+  const { stdout, stderr } = terminal
+  const replaces = options['replace'] !== undefined
+  if (replaces && family === undefined)
+    throw invalid('--replace needs a family, as in "lampfield db import --replace FILE cidname"')
+
+  const values = await readImportFile(
+    path,
+    { family, replaces, encoding: options['encoding'] },
+    terminal,
+  )
+  const {
+    total,
+    expired,
+    forwardings,
+    deleted = 0,
+    unchanged = 0,
+  } = replaces && family !== undefined
+    ? await client.replaceValues(family, values, progressOn(stderr))
+    : await client.importValues(values, progressOn(stderr))
+
+  stdout.write(`imported ${counted(total - deleted, 'value')}\n`)
+  if (replaces) {
+    stdout.write(`deleted ${counted(deleted, 'value')}\n`)
+    stdout.write(`kept ${counted(unchanged, 'unchanged value')}\n`)
+  }
+  if (expired > 0) stdout.write(`skipped ${counted(expired, 'expired value')}\n`)
+  if (forwardings > 0) {
+    const reason = 'the family CF can be set only in Asterisk'
+    stdout.write(`skipped ${counted(forwardings, 'call forwarding')}: ${reason}\n`)
+  }
+}
+
+/** Resolves with whether the family had a value. */
+async function deleteFamily(
+  client: ControlClient,
+  family: string,
+  { stdout, stderr }: Terminal,
+): Promise<boolean> {
+  const { total } = await client.deleteValues(family, progressOn(stderr))
+  if (total === 0) stderr.write(`there is no family ${family}\n`)
+  else stdout.write(`deleted ${counted(total, 'value')}\n`)
+  return total > 0
+}
+
+/** Small work is silent. */
+function progressOn(output: Output): (progress: Progress) => void {
+  let shown = 0
+  return ({ done, total }) => {
+    if (done - shown < valuesPerProgressLine) return
+    shown = done
+    output.write(`${done.toLocaleString('en')} of ${counted(total, 'value')}\n`)
+  }
+}

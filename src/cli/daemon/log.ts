@@ -1,0 +1,57 @@
+/** The log of the program. */
+import { destination, pino, stdTimeFunctions, type DestinationStream, type Logger } from 'pino'
+import type { Settings } from '../configuration/settings.ts'
+import { paint, timeText, type Terminal } from '../terminal.ts'
+
+/**
+ * Output that waits for a slow reader. Beyond it lines are lost: a terminal that was stopped with
+ * Ctrl-S must not stop the node.
+ */
+const waitingMaxBytes = 4 * 1024 * 1024
+
+const colours = { error: 'red', warn: 'yellow', info: undefined, debug: 'gray' } as const
+
+/** The standard output. Lines are lost while the disk is full, and the node goes on. */
+function openOutput(): DestinationStream {
+  const open = () => {
+    const stream = destination({ dest: 1, sync: false, maxLength: waitingMaxBytes })
+    // With lines that it cannot write, a stream of pino would not let the process end.
+    stream.on('error', () => {
+      stream.destroy()
+      output = undefined
+    })
+    return stream
+  }
+  let output: ReturnType<typeof open> | undefined
+  return { write: (line) => void (output ??= open()).write(line) }
+}
+
+/** Logs to the standard output: JSON for programs, or lines for people. */
+export function createLogger(
+  { logLevel, logFormat }: Settings['general'],
+  { env, stdout }: Terminal,
+): Logger {
+  const output = openOutput()
+  const lines: DestinationStream = {
+    write(json) {
+      const { time, level, msg } = JSON.parse(json) as {
+        readonly time: string
+        readonly level: keyof typeof colours
+        readonly msg: string
+      }
+      output.write(
+        `${timeText(time)} ${paint(stdout, `${level.padEnd(5)} ${msg}`, colours[level])}\n`,
+      )
+    },
+  }
+  const isJson =
+    logFormat === 'json' ||
+    (logFormat === 'auto' && env['JOURNAL_STREAM'] !== undefined && stdout.isTTY !== true)
+  const options = {
+    level: logLevel,
+    base: null,
+    timestamp: stdTimeFunctions.isoTime,
+    formatters: { level: (level: string) => ({ level }) },
+  }
+  return pino(options, isJson ? output : lines)
+}

@@ -1,0 +1,55 @@
+/** How long a planned restart of this node takes. The other servers keep its lamps until then. */
+import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+
+const leastMs = 5000
+/** A node does not promise more than this. */
+const mostMs = 60_000
+/** The machine can be busier than at the last restart. */
+const spare = 2
+
+export class Restart {
+  readonly #file: string
+  #lastMs = 0
+
+  constructor(dataDirectory: string) {
+    this.#file = join(dataDirectory, 'restart')
+  }
+
+  /** The node stops to start again. Returns for how long the others must expect it. */
+  begin(): number {
+    try {
+      writeFileSync(this.#file, String(Date.now()))
+    } catch {
+      // The next restart is measured from the start of its process.
+    }
+    return Math.min(mostMs, Math.max(leastMs, spare * this.#lastMs))
+  }
+
+  /** Whether this process is the second half of a planned restart. It is false after `end`. */
+  isPlanned(): boolean {
+    return this.#passedMs() !== undefined
+  }
+
+  /** The node runs. Returns whether this was a planned restart, which others wait for. */
+  end(): boolean {
+    const passedMs = this.#passedMs()
+    this.#lastMs = passedMs ?? performance.now()
+    try {
+      rmSync(this.#file)
+    } catch {
+      // No restart had begun.
+    }
+    return passedMs !== undefined
+  }
+
+  /** Returns the time since `begin`, or undefined if no restart is under way. */
+  #passedMs(): number | undefined {
+    try {
+      const passedMs = Date.now() - Number(readFileSync(this.#file, 'utf8'))
+      return passedMs >= 0 && passedMs < mostMs ? passedMs : undefined
+    } catch {
+      return undefined
+    }
+  }
+}

@@ -1,0 +1,440 @@
+/** The client with which commands ask a node over HTTP. */
+import { request, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { setTimeout } from 'node:timers/promises'
+import type { LogLevel } from '../../cluster/environment.ts'
+import type { DeviceState as State } from '../../model/device-state.ts'
+import { textMaxLength } from '../../model/database.ts'
+import { invalid, LampfieldError, type ErrorCode } from '../../model/error.ts'
+import type { MailboxCounts } from '../../model/mailbox.ts'
+import { nameMaxBytes } from '../../model/name.ts'
+import { pathOf } from './path.ts'
+import { refusal, requestRemote, unreachable, type RemoteNode } from './remote.ts'
+import type {
+  Channel,
+  Check,
+  DatabaseValue,
+  DeviceState,
+  EndEvent,
+  EntryView,
+  EventType,
+  Explanation,
+  Hint,
+  History,
+  LogLevelView,
+  Mailbox,
+  Member,
+  NodeInfo,
+  Place,
+  Problem,
+  Progress,
+  ResetEvent,
+  RoundTrips,
+  Setting,
+  SnapshotEvent,
+  Stats,
+  StreamedEvent,
+} from '../schemas.ts'
+
+/** All routes but the health checks, the metrics and the page begin with it. */
+export const apiRoot = '/api/v1'
+
+/**
+ * Grows when an older command would misread an answer. Every answer has it in the header
+ * `lampfield-api`.
+ */
+export const apiVersion = '2'
+
+/** A local node answers within milliseconds. */
+const answerMaxMs = 5000
+/** The node asks the other members for a check, and waits up to a minute for a far one. */
+const checkMaxMs = 65_000
+/**
+ * The node waits two seconds for each change of a round trip, and as long for the question before
+ * it.
+ */
+const changeMaxMs = 5000
+/** An import or the deletion of a family takes seconds, and can wait for another one. */
+const bulkMaxMs = 600_000
+
+const lengthLimits = `a name has at most ${nameMaxBytes} bytes, and a value at most ${textMaxLength} characters`
+
+/** Between two attempts to connect with a node that has stopped. */
+const retryMs = 1000
+
+/**
+ * The shortest limit of an operating system (macOS). Node.js cuts longer paths without an error.
+ */
+const socketPathMaxBytes = 103
+
+/** The unix socket of the node that runs with this data directory. */
+export function socketPath(dataDirectory: string): string {
+  const path = join(dataDirectory, 'control.sock')
+  if (Buffer.byteLength(path) <= socketPathMaxBytes) return path
+  throw new LampfieldError(
+    'data-directory-unusable',
+    `the path ${dataDirectory} is too long for a unix socket: use at most 90 bytes`,
+  )
+}
+
+export interface EventRequest {
+  /** `*` matches any string. */
+  readonly pattern?: string | undefined
+  readonly channel?: string | undefined
+  /** Default: all but `entry`. */
+  readonly types?: readonly EventType[]
+  /** Whether the cluster state comes first. */
+  readonly snapshot?: boolean
+  readonly signal?: AbortSignal
+}
+
+/** After `reset` a snapshot follows: this reader was too slow, and events were lost. */
+type ReadEvent = StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
+
+type Query = Readonly<Record<string, string | number | undefined>>
+
+interface Question {
+  readonly method?: 'GET' | 'PUT' | 'POST' | 'DELETE'
+  readonly query?: Query
+  /** It is sent as JSON. */
+  readonly body?: object
+  readonly waitMs?: number
+}
+
+/**
+ * Asks a running node. Every method rejects with a `LampfieldError`, with `not-running` if no node
+ * answers.
+ */
+export class ControlClient {
+  /** Without `remote` it is the node on this machine that runs with the data directory. */
+  constructor(
+    readonly dataDirectory: string,
+    readonly remote?: RemoteNode,
+  ) {}
+
+  node = (): Promise<NodeInfo> => this.#ask('/node')
+  settings = (): Promise<Setting[]> => this.#ask('/settings')
+  stats = (): Promise<Stats> => this.#ask('/stats')
+  members = (): Promise<Member[]> => this.#ask('/members')
+  channels = (): Promise<Channel[]> => this.#ask('/channels')
+  hints = (): Promise<Hint[]> => this.#ask('/hints')
+  /** The first request notices soon if the node hangs. */
+  check = (): Promise<Check> => this.node().then(() => this.#ask('/check', { waitMs: checkMaxMs }))
+  /** The state of the SIP bridge. Rejects with `not-found` in a node without one. */
+  asterisk = <Status>(): Promise<Status> => this.#ask('/asterisk')
+
+  logLevel = (): Promise<LogLevelView> => this.#ask('/logLevel')
+  /** Lasts until the node is restarted or reads its configuration again. */
+  setLogLevel = (level: LogLevel): Promise<void> =>
+    this.#ask('/logLevel', { method: 'PUT', query: { level } })
+
+  /** The servers where a device can be reached now, the best one first. */
+  where = (device: string): Promise<Place[]> => this.#ask(`/where/${pathOf(device)}`)
+
+  /** What a server reports, or what it reported last if it is dead. By its name or entity ID. */
+  entries = (server: string, pattern?: string): Promise<EntryView[]> =>
+    this.#ask('/entries', { query: { server, pattern } })
+  /**
+   * Drops a server that is dead or has left from the lists of all nodes. False if there is none of
+   * this name.
+   */
+  forget = (server: string): Promise<boolean> => this.#remove(`/members/${pathOf(server)}`)
+
+  /**
+   * Changes a device of its own so many times, and measures how long each change takes to every
+   * connected member.
+   */
+  roundTrips = (changes: number): Promise<RoundTrips> =>
+    this.#ask('/roundTrips', {
+      method: 'POST',
+      query: { changes },
+      waitMs: checkMaxMs + changes * changeMaxMs,
+    })
+
+  explain = (channel: string, key: string): Promise<Explanation> =>
+    this.#ask(`/explain/${pathOf(key)}`, { query: { channel } })
+
+  /** What the servers reported for the key since a time. Default: all that the node still knows. */
+  history = (channel: string, key: string, since?: Date): Promise<History> =>
+    this.#ask(`/history/${pathOf(key)}`, {
+      query: { channel, since: since?.toISOString() },
+    })
+
+  deviceStates = (pattern?: string): Promise<DeviceState[]> =>
+    this.#ask('/deviceStates', { query: { pattern } })
+  deviceState = (name: string): Promise<DeviceState> => this.#ask(`/deviceStates/${pathOf(name)}`)
+  setDeviceState = (name: string, deviceState: State, ttlMs?: number): Promise<void> =>
+    this.#ask(`/deviceStates/${pathOf(name)}`, {
+      method: 'PUT',
+      query: { deviceState, ttlMs },
+    })
+  /** False if this server had not set the device. */
+  unsetDeviceState = (name: string): Promise<boolean> =>
+    this.#remove(`/deviceStates/${pathOf(name)}`)
+
+  values = (family?: string): Promise<DatabaseValue[]> => this.#ask('/db', { query: { family } })
+  /** Undefined if there is no such key. */
+  value = (key: string): Promise<DatabaseValue | undefined> =>
+    this.#ask<DatabaseValue>(`/db/${pathOf(key)}`).catch(ifNotFound(undefined))
+  putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
+    this.#ask(`/db/${pathOf(key)}`, { method: 'PUT', query: { value, ttlMs } })
+  /** False if there was no such key. */
+  deleteValue = (key: string): Promise<boolean> => this.#remove(`/db/${pathOf(key)}`)
+  /** Writes nothing if the node refuses one of the values. Resolves with the last progress. */
+  importValues = (
+    values: readonly DatabaseValue[],
+    onProgress?: (progress: Progress) => void,
+  ): Promise<Progress> => this.#bulk({ method: 'POST', body: { values } }, onProgress)
+  /** Makes these values the whole content of a family. */
+  replaceValues = (
+    family: string,
+    values: readonly DatabaseValue[],
+    onProgress?: (progress: Progress) => void,
+  ): Promise<Progress> =>
+    this.#bulk({ method: 'PUT', query: { family }, body: { values } }, onProgress)
+  deleteValues = (family: string, onProgress?: (progress: Progress) => void): Promise<Progress> =>
+    this.#bulk({ method: 'DELETE', query: { family } }, onProgress)
+
+  mailboxes = (): Promise<Mailbox[]> => this.#ask('/mailboxes')
+  /** Undefined if no live server reports the mailbox. */
+  mailbox = (name: string): Promise<Mailbox | undefined> =>
+    this.#ask<Mailbox>(`/mailboxes/${pathOf(name)}`).catch(ifNotFound(undefined))
+  setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>
+    this.#ask(`/mailboxes/${pathOf(name)}`, {
+      method: 'PUT',
+      query: { newMessages, oldMessages },
+    })
+  /** Deletes a mailbox on all servers. False if no server had set it. */
+  unsetMailbox = (name: string): Promise<boolean> => this.#remove(`/mailboxes/${pathOf(name)}`)
+
+  /**
+   * Subscribes. When the promise resolves, no later event is missed. The events finish after `end`
+   * when the node stops, finish at once when the signal is aborted, and throw if the connection
+   * breaks.
+   */
+  async events(wanted: EventRequest = {}): Promise<AsyncIterable<ReadEvent>> {
+    return this.#openEvents(wanted)
+  }
+
+  /**
+   * The same, but without an end: it connects again after a restart of the node. `onConnection`
+   * hears of each interruption and of its end. The event `reset` follows if events were lost.
+   * Throws if the first connection fails, or if the node refuses one.
+   */
+  async *follow(
+    wanted: EventRequest,
+    onConnection: (isConnected: boolean) => void,
+  ): AsyncGenerator<ReadEvent> {
+    let lastEventId: string | undefined
+    let hasBeenConnected = false
+    for (let isConnected = true; ; await setTimeout(retryMs)) {
+      try {
+        const events = await this.#openEvents(wanted, lastEventId, (id) => (lastEventId = id))
+        if (!isConnected) onConnection((isConnected = true))
+        hasBeenConnected = true
+        yield* events
+      } catch (error) {
+        const isAway =
+          error instanceof LampfieldError &&
+          (error.code === 'not-running' || error.code === 'peer-unreachable')
+        if (!hasBeenConnected || !isAway) throw error
+      }
+      if (wanted.signal?.aborted === true) return
+      if (isConnected) onConnection((isConnected = false))
+    }
+  }
+
+  async #openEvents(
+    { pattern, channel, types, snapshot, signal }: EventRequest,
+    lastEventId?: string,
+    onId = (_id: string): void => {},
+  ): Promise<AsyncIterable<ReadEvent>> {
+    const query = {
+      pattern,
+      channel,
+      types: types?.join(','),
+      snapshot: snapshot === true ? 'true' : undefined,
+      lastEventId,
+    }
+    const response = await this.#open('/events', { query }, signal)
+    if (response.statusCode !== 200)
+      throw problemError(JSON.parse(await readAll(response)) as Problem)
+    return readEvents(response, signal, onId)
+  }
+
+  async #bulk(question: Question, onProgress?: (progress: Progress) => void): Promise<Progress> {
+    // The first request notices soon if the node hangs.
+    await this.node()
+    const response = await this.#open('/db', question, AbortSignal.timeout(bulkMaxMs))
+    let last: Progress | Problem | undefined
+    try {
+      for await (const line of createInterface({ input: response })) {
+        last = JSON.parse(line) as Progress | Problem
+        if ('done' in last) onProgress?.(last)
+      }
+    } catch {
+      // The connection broke. The last line says how far the node got.
+    }
+    if (last !== undefined && 'detail' in last) throw problemError(last)
+    if (last !== undefined && last.done === last.total) return last
+    throw new LampfieldError(
+      'not-running',
+      'the node stopped answering, and may have changed only some of the values: repeat the command',
+    )
+  }
+
+  #remove(path: string): Promise<boolean> {
+    return this.#ask(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
+  }
+
+  async #ask<Answer>(path: string, question: Question = {}): Promise<Answer> {
+    const response = await this.#open(
+      path,
+      question,
+      AbortSignal.timeout(question.waitMs ?? answerMaxMs),
+    )
+    const text = await readAll(response).catch((error: NodeJS.ErrnoException) => {
+      throw this.#unreachable(error)
+    })
+    const answer: unknown = text === '' ? undefined : JSON.parse(text)
+    if ((response.statusCode ?? 500) >= 400) throw problemError(answer as Problem)
+    return answer as Answer
+  }
+
+  #open(
+    path: string,
+    { method = 'GET', query = {}, body }: Question,
+    signal: AbortSignal | undefined,
+  ): Promise<IncomingMessage> {
+    const search = new URLSearchParams()
+    for (const [name, value] of Object.entries(query))
+      if (value !== undefined) search.set(name, String(value))
+    const target = `${apiRoot}${path}?${search.toString()}`
+    const { dataDirectory, remote } = this
+    return new Promise((resolve, reject) => {
+      const outgoing =
+        remote === undefined
+          ? request({
+              method,
+              path: target,
+              socketPath: socketPath(dataDirectory),
+              agent: false,
+              signal,
+            })
+          : requestRemote(remote, target, { method, agent: false, signal })
+      outgoing.on('error', (error) => reject(this.#unreachable(error)))
+      outgoing.on('response', (response) => {
+        const { statusCode, headers } = response
+        // The node refuses a foreign origin or a write with a read-only token before it looks at
+        // the path, and says why.
+        const isAnswer =
+          headers['lampfield-api'] === apiVersion ||
+          (statusCode === 403 &&
+            headers['content-type']?.startsWith('application/problem') === true)
+        if (isAnswer) return resolve(response)
+        response.destroy()
+        reject(this.#misfit(response))
+      })
+      if (body !== undefined) outgoing.setHeader('content-type', 'application/json')
+      outgoing.end(body && JSON.stringify(body))
+    })
+  }
+
+  /** An answer that does not come from the routes of this version. */
+  #misfit({ statusCode, statusMessage, headers }: IncomingMessage): LampfieldError {
+    if (headers['lampfield-api'] !== undefined) return otherVersion(headers)
+    if (statusCode === 414 || statusCode === 431)
+      return invalid(`the request is too long for the node: ${lengthLimits}`)
+    if (this.remote !== undefined) return refusal(this.remote, statusCode)
+    return new LampfieldError(
+      'peer-unreachable',
+      `the node in ${this.dataDirectory} answers with HTTP ${statusCode} (${statusMessage})`,
+    )
+  }
+
+  #unreachable(cause: NodeJS.ErrnoException): LampfieldError {
+    if (this.remote !== undefined) return unreachable(this.remote, cause)
+    const [directory, code = ''] = [this.dataDirectory, cause.code]
+    // No directory, no socket, or only the socket of a process that was killed.
+    if (['ENOENT', 'ENOTDIR', 'ECONNREFUSED', 'ENOTSOCK'].includes(code)) {
+      return new LampfieldError(
+        'not-running',
+        `no node runs with data directory ${directory}: start one with \`lampfield start\``,
+        {
+          cause,
+        },
+      )
+    }
+    if (code === 'EACCES' || code === 'EPERM') {
+      return new LampfieldError(
+        'data-directory-unusable',
+        `the node in ${directory} belongs to another user: run this command as that user`,
+        { cause },
+      )
+    }
+    const reason = code === 'ABORT_ERR' ? 'does not answer' : `cannot be reached: ${cause.message}`
+    return new LampfieldError('not-running', `the node in ${directory} ${reason}`, { cause })
+  }
+}
+
+function otherVersion(headers: IncomingHttpHeaders): LampfieldError {
+  const version = String(headers['lampfield-version'] ?? 'of an unknown version')
+  const reason = `the running node (${version}) and this command have different control interfaces: restart the node`
+  return new LampfieldError('peer-unreachable', reason)
+}
+
+/**
+ * The server's problem again as an error. Codes that only HTTP has (`not-found`) are kept: they are
+ * for `ifNotFound` and for people.
+ */
+const problemError = ({ code, detail }: Problem): LampfieldError =>
+  new LampfieldError(code as ErrorCode, detail)
+
+const ifNotFound =
+  <Answer>(answer: Answer) =>
+  (error: { readonly code?: string }): Answer => {
+    if (error.code === 'not-found') return answer
+    throw error
+  }
+
+/** The server-sent events of a response. */
+async function* readEvents(
+  response: IncomingMessage,
+  signal: AbortSignal | undefined,
+  onId: (id: string) => void,
+): AsyncGenerator<ReadEvent> {
+  let cause: unknown
+  let rest = ''
+  response.setEncoding('utf8')
+  try {
+    for await (const part of response) {
+      const blocks = (rest + part).split('\n\n')
+      rest = blocks.pop() ?? ''
+      for (const block of blocks) {
+        const [, id] = /^id: (.*)$/m.exec(block) ?? []
+        if (id !== undefined) onId(id)
+        const data = /^data: (.*)$/m.exec(block)?.[1]
+        if (data === undefined) continue
+        const event = JSON.parse(data) as ReadEvent
+        yield event
+        if (event.type === 'end') return
+      }
+    }
+  } catch (error) {
+    cause = error
+  }
+  if (signal?.aborted === true) return
+  throw new LampfieldError(
+    'peer-unreachable',
+    'the event stream broke: the node died, or this reader was too slow',
+    { cause },
+  )
+}
+
+async function readAll(response: IncomingMessage): Promise<string> {
+  let text = ''
+  response.setEncoding('utf8')
+  for await (const part of response) text += part
+  return text
+}

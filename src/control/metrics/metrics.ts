@@ -1,0 +1,126 @@
+/** Metrics for Prometheus, with the meaning of each. */
+import { collectDefaultMetrics, Counter, Gauge, Registry } from 'prom-client'
+import type { MemberView } from '../../cluster/views.ts'
+import { Delays } from './delays.ts'
+import type { App, Sources } from '../routes/route.ts'
+
+/** A more precise measurement of the event loop would wake an idle process more often. */
+const eventLoopMonitoringPrecision = 500
+const statuses: readonly MemberView['status'][] = ['self', 'alive', 'suspect', 'dead', 'left']
+
+/** The numbers of `/api/v1/stats` that only grow. */
+const totals: Readonly<Record<string, string>> = {
+  messages_in: 'Gossip messages received.',
+  messages_out: 'Gossip messages published.',
+  bytes_in: 'Bytes received in gossip messages and sync responses, without encryption and framing.',
+  bytes_out: 'Bytes published in gossip messages, times the number of neighbours.',
+  questions: 'Requests sent to other servers, for missing updates and for comparisons.',
+  hook_runs: 'Runs of the hook.',
+  hook_failures: 'Runs of the hook that failed or exceeded their time limit.',
+  hook_changes_dropped: 'Changes for which the hook did not run, because too many were waiting.',
+  asterisk_received: 'States received from Asterisk.',
+  asterisk_published: 'States published to Asterisk.',
+  asterisk_malformed: 'SIP datagrams that could not be read.',
+  asterisk_refused: 'SIP datagrams from another address than that of Asterisk.',
+  http_refused: 'HTTP requests refused for their token, host or origin.',
+}
+
+/** Its other numbers. */
+const gauges: Readonly<Record<string, string>> = {
+  members_alive: 'Other servers that are alive.',
+  connections: 'Servers with a direct connection to this one.',
+  entries: 'States that all live servers report together.',
+  own_entries: 'States that this server reports.',
+  alarms: 'Present alarms of this node. "lampfield check" prints them.',
+  asterisk_problems: 'Present problems with Asterisk. "lampfield asterisk status" prints them.',
+  event_streams: 'Open streams of server-sent events.',
+}
+
+type Row = readonly [labels: Readonly<Record<string, string>>, value: number]
+
+/**
+ * `/metrics` for Prometheus: each number of `/api/v1/stats` as `lampfield_NAME`, the members as
+ * this node sees them, how long changes take, and the process. `grafana-dashboard.json` shows them.
+ */
+export function metricsRoute(app: App, { node, history, program, stats }: Sources): void {
+  const lasting = new Registry()
+  collectDefaultMetrics({ register: lasting, eventLoopMonitoringPrecision })
+  const delays = new Delays(node, history)
+  app.get(
+    '/metrics',
+    { schema: { operationId: 'getMetrics', summary: 'Metrics for Prometheus' } },
+    async (_request, reply) => {
+      const registry = new Registry()
+      const add = (name: string, help: string, rows: readonly Row[]): void => {
+        const gauge = new Gauge({
+          name: `lampfield_${name}`,
+          help,
+          labelNames: Object.keys(rows[0]?.[0] ?? {}),
+          registers: [registry],
+        })
+        for (const [labels, value] of rows) gauge.set(labels, value)
+      }
+      const { name, entity, cluster, keyed } = node
+      add('info', 'This node.', [[{ name, entity, cluster, version: program.version }, 1]])
+      add('open_cluster', '1 if everyone on the network can join the cluster.', [
+        [{}, keyed ? 0 : 1],
+      ])
+      for (const [stat, value] of Object.entries(stats())) {
+        const total = totals[stat]
+        if (total !== undefined)
+          new Counter({ name: `lampfield_${stat}_total`, help: total, registers: [registry] }).inc(
+            value,
+          )
+        // Earlier releases have no other names for the totals.
+        add(
+          stat,
+          gauges[stat] ??
+            `The same as ${total === undefined ? `${stat} in /api/v1/stats` : `lampfield_${stat}_total`}.`,
+          [[{}, value]],
+        )
+      }
+
+      const members = node.members()
+      const countOf = (status: string): number =>
+        members.filter((member) => member.status === status).length
+      add(
+        'members',
+        'Servers by status.',
+        statuses.map((status) => [{ status }, countOf(status)]),
+      )
+      const others = members.filter(({ status }) => status === 'alive' || status === 'suspect')
+      const addEach = (name: string, help: string, valueOf: (member: MemberView) => number): void =>
+        add(
+          name,
+          help,
+          others.map((member) => [{ member: member.name, entity: member.entity }, valueOf(member)]),
+        )
+      addEach('member_complete', '1 if this node has all states of the server.', ({ complete }) =>
+        Number(complete),
+      )
+      addEach('member_entries', 'States that the server reports.', ({ entries }) => entries)
+      addEach('member_far', '1 if the server is across a WAN link.', ({ distance }) =>
+        Number(distance === 'far'),
+      )
+      addEach(
+        'member_silence_max_seconds',
+        'For how long the server can be silent before its states are dropped.',
+        ({ silenceMaxMs }) => silenceMaxMs / 1000,
+      )
+      addEach(
+        'member_round_trip_seconds',
+        'The round-trip time of a sync request.',
+        ({ roundTripMs = Number.NaN }) => roundTripMs / 1000,
+      )
+      // The library for the process calls some gauges totals. Prometheus accepts this only where
+      // the type is open.
+      const ofProcess = (await lasting.metrics()).replaceAll(
+        /^(# TYPE \w+_total) gauge$/gm,
+        '$1 untyped',
+      )
+      return reply
+        .type(registry.contentType)
+        .send(`${await registry.metrics()}\n${ofProcess}\n${delays.text()}`)
+    },
+  )
+}
