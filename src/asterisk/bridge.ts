@@ -33,7 +33,7 @@ import { Watchdog } from './watchdog.ts'
  * Servers behind slow links need long.
  */
 const settleMs = { least: 5000, most: 2 * lineMs(Number.POSITIVE_INFINITY) }
-/** While it waits, it looks this often whether it has joined. */
+/** A starting bridge polls this often whether its node has joined. */
 const joinPollMs = 500
 
 export interface BridgeOptions {

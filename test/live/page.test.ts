@@ -90,7 +90,7 @@ test('the page lists shared texts, and shows them as text', async () => {
   await page.locator('#values li', { hasText: 'desk/104 <b>5001</b> alpha' }).waitFor()
   await page.locator('#feed li', { hasText: 'desk/104 <b>5001</b>' }).waitFor()
   await alpha.node.unset('shared_db', 'desk/104')
-  await page.locator('#values').waitFor({ state: 'detached' })
+  await page.locator('#values li', { hasText: 'desk/104' }).waitFor({ state: 'detached' })
   await page.close()
 })
 
@@ -308,6 +308,8 @@ test('people log in with the dialog of the browser, once, and again after the to
   await useToken('the-first-token-is-secret')
   await askForPage()
   await logIn('the-first-token-is-secret')
+  // The first comparison of the servers is the last request of a page that loads.
+  await page.locator('#agreement[data-tone]').waitFor()
 
   await useToken('the-other-token-is-secret')
   // The browser shows its dialog where `Basic` is offered. Just after a login it can still be

@@ -48,7 +48,7 @@ export function unreachable(
 }
 
 /** An answer that comes from in front of the routes: from a proxy, or from another program. */
-export function refusal({ url, token }: RemoteNode, status: number | undefined): LampfieldError {
+export function refusal({ url, token }: RemoteNode, status = 0): LampfieldError {
   const proxy = `the reverse proxy at ${url.origin}`
   switch (status) {
     case 401:

@@ -1,107 +1,35 @@
 /** The field of lamps on the page. */
-import type { CSSProperties, JSX, RefObject } from 'preact'
+import type { JSX, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
+import {
+  arrange,
+  headingHeight,
+  lastKnown,
+  rowHeights,
+  shortNameOf,
+  type Row,
+} from './lamp-rows.ts'
 import type { Known, Live } from './live.ts'
+import { colourOf, Mark, Name } from './marks.tsx'
 import type { Search } from './search.ts'
+import type { View } from './view.ts'
 import { shortTime, wordOf, words } from './words.ts'
 
-/** For the style of an element: makes the colour of a state its `--state`. */
-export const colourOf = (state: unknown): CSSProperties => ({
-  '--state': `var(--${String(state ?? 'INVALID')})`,
-})
-
-/** The shape of a state in its colour. */
-export const Mark = ({ state }: { readonly state: unknown }): JSX.Element => (
-  <svg class="mark" style={colourOf(state)} aria-hidden="true">
-    <use href={`#${String(state ?? 'INVALID')}`} />
-  </svg>
-)
-
-type Grouping = 'kind' | 'server' | 'none'
-
-/**
- * The name of a device, mailbox or server as text of its own: it neither turns the text around it
- * nor hides its own order.
- */
-export const Name = ({ children }: { readonly children: string }): JSX.Element => (
-  <bdi dir="ltr">
-    {children.replaceAll(/[\u061C\u200E\u200F\u202A-\u202E\u2066-\u2069]/g, '\uFFFD')}
-  </bdi>
-)
-
-/** Lamps of dead servers, as they were. */
-const lastKnown = 'last known'
-
-interface Filter {
-  /** A state, or `lastKnown`. */
-  readonly state: string | undefined
-  readonly grouping: Grouping
-}
-
-interface Row {
-  readonly top: number
-  readonly group: string
-  /** How many lamps the group has. */
-  readonly size: number
-  /** Empty for the heading of the group. */
-  readonly devices: readonly string[]
-  /** The position of the first device among all that are shown. */
-  readonly first: number
-}
-
-const headingHeight = 36
-const sizes = { normal: { width: 176, height: 56 }, dense: { width: 34, height: 34 } }
-
-/** Puts the devices that pass the filter into groups and rows. */
-function arrange(
-  live: Live,
-  search: Search,
-  { state, grouping }: Filter,
-  columns: number,
-  rowHeight: number,
-): readonly Row[] {
-  const groups = new Map<string, string[]>()
-  for (const device of live.sortedDevices) {
-    const { value, by, lastAt } = live.lamp(device)!
-    if (state !== undefined && state !== (lastAt === undefined ? value : lastKnown)) continue
-    const server = live.nameOf(by)
-    if (!search({ names: [device], server, state: value })) continue
-    const group = { none: '', server, kind: /^[^/:@]+(?=[/:])/.exec(device)?.[0] ?? 'Other' }[
-      grouping
-    ]
-    const devices = groups.get(group)
-    if (devices === undefined) groups.set(group, [device])
-    else devices.push(device)
-  }
-  const rows: Row[] = []
-  let [top, first] = [0, 0]
-  for (const [group, all] of [...groups].sort(([a], [b]) => (a < b ? -1 : 1))) {
-    const size = all.length
-    if (group !== '') {
-      rows.push({ top, group, size, devices: [], first })
-      top += headingHeight
-    }
-    for (let from = 0; from < size; from += columns) {
-      const devices = all.slice(from, from + columns)
-      rows.push({ top, group, size, devices, first })
-      top += rowHeight
-      first += devices.length
-    }
-  }
-  return rows
-}
-
-interface LampsProps {
+interface FieldProps {
   readonly live: Live
   readonly search: Search
+  readonly view: View
   readonly onChoose: (device: string) => void
 }
 
-export function Lamps({ live, search, onChoose }: LampsProps): JSX.Element {
-  const [filter, setFilter] = useState<Filter>({ state: undefined, grouping: 'kind' })
-  const [isDense, setDense] = useState(false)
+export function Lamps({
+  onView,
+  ...field
+}: FieldProps & { readonly onView: (change: Partial<View>) => void }): JSX.Element {
+  const { live, view } = field
+  const isDense = view.density === 'dense'
   return (
-    <section aria-labelledby="lamps">
+    <section class="field" aria-labelledby="lamps">
       <div class="bar">
         <h2 id="lamps">
           Lamps <small id="total">{live.devices.size.toLocaleString()}</small>
@@ -110,38 +38,35 @@ export function Lamps({ live, search, onChoose }: LampsProps): JSX.Element {
           Group by{' '}
           <select
             id="grouping"
+            value={view.group}
             onChange={({ currentTarget }) =>
-              setFilter({ ...filter, grouping: currentTarget.value as Grouping })
+              onView({ group: currentTarget.value as View['group'] })
             }
           >
             <option value="kind">Kind</option>
             <option value="server">Server</option>
-            <option value="none">Nothing</option>
+            <option value="none">None</option>
           </select>
         </label>
         <button
           type="button"
           id="density"
           aria-pressed={isDense}
-          onClick={() => setDense(!isDense)}
+          onClick={() => onView({ density: isDense ? 'normal' : 'dense' })}
         >
           Dense
         </button>
       </div>
-      <Legend
-        live={live}
-        chosen={filter.state}
-        onChoose={(state) => setFilter({ ...filter, state })}
-      />
-      <Field live={live} search={search} filter={filter} isDense={isDense} onChoose={onChoose} />
+      <Legend live={live} chosen={view.state} onChoose={(state) => onView({ state })} />
+      <Field {...field} />
     </section>
   )
 }
 
 interface LegendProps {
   readonly live: Live
-  readonly chosen: string | undefined
-  readonly onChoose: (state: string | undefined) => void
+  readonly chosen: string
+  readonly onChoose: (state: string) => void
 }
 
 /** How many lamps are in each state. A click shows only these. */
@@ -150,7 +75,7 @@ function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
   for (const { value } of live.devices.values()) counts.set(value, (counts.get(value) ?? 0) + 1)
   counts.set(lastKnown, live.sortedDevices.length - live.devices.size)
   return (
-    <div class="bar" role="group" aria-label="Show only one state">
+    <div class="bar legend" role="group" aria-label="Show only one state">
       {[...Object.entries(words), [lastKnown, 'Last known'] as const]
         .filter(([state]) => (counts.get(state) ?? 0) > 0 || state === chosen)
         .map(([state, word]) => (
@@ -159,7 +84,7 @@ function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
             class="pill"
             key={state}
             aria-pressed={state === chosen}
-            onClick={() => onChoose(state === chosen ? undefined : state)}
+            onClick={() => onChoose(state === chosen ? '' : state)}
           >
             {state !== lastKnown && <Mark state={state} />} {word}{' '}
             <b>{(counts.get(state) ?? 0).toLocaleString()}</b>
@@ -170,23 +95,23 @@ function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
 }
 
 /** The part of a list that is in sight. Call the function when the list was scrolled. */
-function useView(
+function useSight(
   list: RefObject<HTMLElement | null>,
 ): readonly [
   { readonly top: number; readonly height: number; readonly width: number },
   () => void,
 ] {
-  const [view, setView] = useState({ top: 0, height: 0, width: 0 })
+  const [sight, setSight] = useState({ top: 0, height: 0, width: 0 })
   const measure = (): void => {
     const { scrollTop: top, clientHeight: height, clientWidth: width } = list.current!
-    setView({ top, height, width })
+    setSight({ top, height, width })
   }
   useEffect(() => {
     const observer = new ResizeObserver(measure)
     observer.observe(list.current!)
     return () => observer.disconnect()
   }, [])
-  return [view, measure]
+  return [sight, measure]
 }
 
 /**
@@ -194,28 +119,23 @@ function useView(
  * the focus and names its active lamp, because a lamp that is scrolled out of sight cannot keep the
  * focus.
  */
-function Field({
-  live,
-  search,
-  filter,
-  isDense,
-  onChoose,
-}: LampsProps & { readonly filter: Filter; readonly isDense: boolean }): JSX.Element {
+function Field({ live, search, view, onChoose }: FieldProps): JSX.Element {
   const [active, setActive] = useState<string>()
   const list = useRef<HTMLDivElement>(null)
-  const [view, measure] = useView(list)
-  const { width, height } = isDense ? sizes.dense : sizes.normal
-  const columns = Math.max(1, Math.floor(view.width / width))
-  const rows = arrange(live, search, filter, columns, height)
+  const [sight, measure] = useSight(list)
+  const isDense = view.density === 'dense'
+  const height = rowHeights[view.density]
+  const rows = arrange(live, search, view, sight.width)
   const last = rows.at(-1)
   const count = last === undefined ? 0 : last.first + last.devices.length
   const inSight = rows.filter(
-    ({ top }) => top > view.top - 5 * height && top < view.top + view.height + 5 * height,
+    ({ top }) => top > sight.top - 5 * height && top < sight.top + sight.height + 5 * height,
   )
-  const heading = rows.findLast(({ top }) => top <= view.top)
+  const heading = rows.findLast(({ top }) => top <= sight.top)
 
   const move = (event: KeyboardEvent): void => {
-    const page = columns * Math.max(1, Math.floor(view.height / height) - 1)
+    const columns = rows.find(({ devices }) => devices.includes(active ?? ''))?.columns ?? 1
+    const page = columns * Math.max(1, Math.floor(sight.height / height) - 1)
     const steps = {
       ArrowRight: 1,
       ArrowLeft: -1,
@@ -239,7 +159,7 @@ function Field({
     const { top } = rows.findLast((row) => row.devices.length > 0 && row.first <= index)!
     list.current!.scrollTop = Math.min(
       top - headingHeight,
-      Math.max(view.top, top + height - view.height),
+      Math.max(sight.top, top + height - sight.height),
     )
   }
 
@@ -269,13 +189,14 @@ function Field({
               key={row.devices[0]}
               style={{
                 top: `${row.top}px`,
-                gridTemplateColumns: `repeat(${columns}, minmax(0, 1fr))`,
+                gridTemplateColumns: `repeat(${row.columns}, minmax(0, 1fr))`,
               }}
             >
               {row.devices.map((device, index) => (
                 <Lamp
                   key={device}
                   device={device}
+                  label={isDense ? shortNameOf(device) : device}
                   known={live.lamp(device)!}
                   isActive={device === active}
                   position={[row.first + index + 1, count]}
@@ -304,6 +225,7 @@ const Heading = ({ group, size, top }: Row): JSX.Element => (
 
 interface LampProps {
   readonly device: string
+  readonly label: string
   readonly known: Known
   readonly isActive: boolean
   /** Among how many lamps. */
@@ -313,6 +235,7 @@ interface LampProps {
 
 function Lamp({
   device,
+  label,
   known: { value, lastAt },
   isActive,
   position,
@@ -337,7 +260,7 @@ function Lamp({
       <Mark state={value} />
       <span>
         <b>
-          <Name>{device}</Name>
+          <Name>{label}</Name>
         </b>{' '}
         <small>{text}</small>
       </span>

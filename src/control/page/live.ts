@@ -1,8 +1,12 @@
 /** Keeps the page's copy of the cluster state current. */
+import type { BuiltInName } from '../../model/built-in-channels.ts'
+import type { BuiltInValues } from '../../model/channel.ts'
+import type { DeviceState } from '../../model/device-state.ts'
 import type {
+  ChangeEvent,
   DatabaseValue,
   EndEvent,
-  Explanation,
+  EntryView,
   Hint,
   Member,
   NodeInfo,
@@ -10,10 +14,12 @@ import type {
   SnapshotEvent,
   StreamedEvent,
 } from '../schemas.ts'
+import { ask, Refusal, root, send } from './api.ts'
+import { isDeparture, withEvent } from './recent-events.ts'
 
 /** The cluster state of a key, and the server with the newest report. */
-export interface Known {
-  readonly value: unknown
+export interface Known<Value = unknown> {
+  readonly value: Value
   readonly by: string | null
   /**
    * Only for a lamp of a dead server: when its state was last known, in milliseconds since 1970.
@@ -32,40 +38,10 @@ const hintsEveryMs = 30_000
  * answer, so with 100,000 it is asked every 30 s.
  */
 const expiriesEveryMsPerValue = 0.3
-const answerMaxMs = 4000
 /** In a storm the page gets ten parts a second. People see no more, and the node has other work. */
 const gatherMs = 100
-/** Older lines are in `lampfield watch` and in the log. */
-const feedMax = 200
-
-/**
- * The address of the node, also behind a proxy that serves it under a path. A name and a password
- * in it are left out, because `fetch` refuses them.
- */
-const root = `${location.origin}${location.pathname.replace(/[^/]*$/, '')}api/v1`
-
-/** The token was changed: only a new login helps. */
-class Refusal extends Error {}
-
-/** Asks the node. Rejects with the sentence that says why not. */
-export async function ask<Answer>(
-  path: string,
-  method = 'GET',
-  waitMs = answerMaxMs,
-): Promise<Answer> {
-  // The header keeps the browser from asking for a password in the middle of other work.
-  const headers = { 'x-requested-with': 'lampfield' }
-  const response = await fetch(root + path, {
-    method,
-    headers,
-    signal: AbortSignal.timeout(waitMs),
-  })
-  if (response.ok) return (response.status === 204 ? undefined : await response.json()) as Answer
-  const { detail = `the node answered ${response.status}` } = (await response
-    .json()
-    .catch(() => ({}))) as { readonly detail?: string }
-  throw response.status === 401 ? new Refusal(detail) : new Error(detail)
-}
+/** The feed begins with so many past events, the most that a node sends. */
+const pastEvents = 1000
 
 export const isHere = ({ status }: Member): boolean => status !== 'dead' && status !== 'left'
 
@@ -82,14 +58,18 @@ export class Live {
   connection: 'connecting' | 'live' | 'lost' | 'refused' = 'connecting'
   /** When the node last answered. */
   heardAt = Date.now()
-  readonly states: Record<string, Map<string, Known>> = {
-    device_state: new Map(),
-    mwi: new Map(),
-    shared_db: new Map(),
-  }
+  /** False with the read-only token. */
+  canWrite = false
+  /** The cluster state of each channel. */
+  readonly #states = new Map<string, Map<string, Known>>()
   readonly #incoming = new Map<string, Map<string, Known>>()
   /** The devices of each dead server by its peer ID, as they were when it died. */
   readonly #lastKnown = new Map<string, ReadonlyMap<string, Known>>()
+  /**
+   * Lamps that have lost their state. They stay in place until the next poll has shown whether their
+   * server died, since the events of its lamps can arrive before that of its status.
+   */
+  readonly #withdrawn = new Map<string, Known>()
   /** Sorted keys of each channel, until one appears or disappears. */
   readonly #sortedKeys = new Map<string, readonly string[]>()
   #names: ReadonlyMap<string, string> = new Map()
@@ -114,31 +94,34 @@ export class Live {
     void this.#look()
   }
 
-  get devices(): ReadonlyMap<string, Known> {
-    return this.states['device_state']!
+  stateOf<Name extends BuiltInName>(
+    channel: Name,
+  ): ReadonlyMap<string, Known<BuiltInValues[Name]>> {
+    return (this.#states.get(channel) ?? new Map()) as Map<string, Known<BuiltInValues[Name]>>
+  }
+
+  /** The keys of a channel in order, with their states. */
+  sorted<Name extends BuiltInName>(
+    channel: Name,
+  ): (Known<BuiltInValues[Name]> & { readonly key: string })[] {
+    const state = this.stateOf(channel)
+    return this.#sortKeys(channel, [state]).map((key) => ({ key, ...state.get(key)! }))
+  }
+
+  get devices(): ReadonlyMap<string, Known<DeviceState>> {
+    return this.stateOf('device_state')
   }
 
   /** What the lamp of a device shows. */
   lamp(device: string): Known | undefined {
-    const known = this.devices.get(device)
-    if (known !== undefined || this.#lastKnown.size === 0) return known
-    for (const states of this.#lastKnown.values()) if (states.has(device)) return states.get(device)
-    return undefined
+    return (
+      this.devices.get(device) ?? this.#pastLamps.find((lamps) => lamps.has(device))?.get(device)
+    )
   }
 
   /** Names of all lamps in order, with those of dead servers. */
   get sortedDevices(): readonly string[] {
-    return this.#sorted('device_state', () =>
-      [...this.#lastKnown.values()].flatMap((states) => [...states.keys()]),
-    )
-  }
-
-  get sortedMailboxes(): readonly string[] {
-    return this.#sorted('mwi', () => [])
-  }
-
-  get sortedValues(): readonly string[] {
-    return this.#sorted('shared_db', () => [])
+    return this.#sortKeys('device_state', [this.devices, ...this.#pastLamps])
   }
 
   nameOf(entity: string | null): string {
@@ -147,23 +130,39 @@ export class Live {
 
   /** Asks the node now. */
   async refresh(): Promise<void> {
-    const answers = await Promise.all([ask<NodeInfo>('/node'), ask<Member[]>('/members')])
-    ;[this.node, this.members] = answers
+    const withdrawnBefore = [...this.#withdrawn]
+    const [response, members] = await Promise.all([send('/node'), ask<Member[]>('/members')])
+    this.node = (await response.json()) as NodeInfo
+    this.canWrite = response.headers.get('lampfield-access') !== 'read'
+    this.members = members
     this.#names = new Map(this.members.map(({ entity, name }) => [entity, name]))
     this.heardAt = Date.now()
+
     if (performance.now() - this.#hintsAt > hintsEveryMs) {
       this.hints = await ask<Hint[]>('/hints')
       this.#hintsAt = performance.now()
     }
-    void this.#rememberDead()
+
+    await this.#rememberDead()
+    for (const [device, known] of withdrawnBefore) {
+      if (this.#withdrawn.get(device) === known) this.#withdrawn.delete(device)
+      this.#sortedKeys.delete('device_state')
+    }
+
     void this.#askExpiries()
     this.onChange()
   }
 
-  #sorted(channel: string, more: () => readonly string[]): readonly string[] {
-    const keys =
-      this.#sortedKeys.get(channel) ??
-      [...new Set([...this.states[channel]!.keys(), ...more()])].sort()
+  get #pastLamps(): readonly ReadonlyMap<string, Known>[] {
+    return [...this.#lastKnown.values(), this.#withdrawn]
+  }
+
+  #sortKeys(channel: string, states: readonly ReadonlyMap<string, Known>[]): readonly string[] {
+    const known = this.#sortedKeys.get(channel)
+    if (known !== undefined) return known
+
+    const unsorted = [...new Set(states.flatMap((state) => [...state.keys()]))]
+    const keys = channel === 'device_state' ? inNumericOrder(unsorted) : unsorted.sort()
     this.#sortedKeys.set(channel, keys)
     return keys
   }
@@ -192,7 +191,7 @@ export class Live {
     this.#isPast = this.#lastEventId === '' || this.#needsSnapshot
     this.#needsSnapshot = false
     const from = this.#isPast
-      ? `snapshot=true&past=${this.feed.length === 0 ? feedMax : 0}`
+      ? `snapshot=true&past=${this.feed.length === 0 ? pastEvents : 0}`
       : `lastEventId=${this.#lastEventId}`
     const source = new EventSource(
       `${root}/events?gatherMs=${gatherMs}&reader=${browserId()}&${from}`,
@@ -234,15 +233,19 @@ export class Live {
       this.#disconnect()
       this.connection = 'lost'
     } else if (event.type !== 'reset') {
-      if (event.type === 'change' && !this.#isPast)
-        this.#change(event.channel, event.key, event.after, event.by)
-      // Lamps that others report too are still under its name. A new snapshot names the others.
-      if (event.type === 'member' && (event.to === 'dead' || event.to === 'left') && !this.#isPast)
-        this.#needsSnapshot = true
-      this.feed = [event, ...this.feed.slice(0, feedMax - 1)]
+      if (!this.#isPast) this.#apply(event)
+      this.feed = withEvent(this.feed, event)
     }
     this.heardAt = Date.now()
     this.onChange()
+  }
+
+  #apply(event: StreamedEvent): void {
+    if (event.type === 'change') return this.#change(event)
+
+    // Lamps that others report too are still under its name. A new snapshot names the others.
+    if (isDeparture(event)) this.#needsSnapshot = true
+    void this.#look()
   }
 
   /** A snapshot replaces everything when it is complete. No other event comes between its parts. */
@@ -253,21 +256,26 @@ export class Live {
     this.#incoming.set(channel, incoming)
     if (more) return
     this.#incoming.delete(channel)
-    this.states[channel] = incoming
+    this.#states.set(channel, incoming)
     this.#sortedKeys.delete(channel)
   }
 
-  #change(channel: string, key: string, value: unknown, by: string): void {
-    const states = this.states[channel]
-    if (states === undefined) return
+  #change({ channel, key, after, by }: ChangeEvent): void {
+    const state = this.#states.get(channel)
+    if (state === undefined) return
+
+    const before = state.get(key)
+    if (after === null) state.delete(key)
+    else state.set(key, { value: after, by })
+
+    if (after === null || before === undefined) this.#sortedKeys.delete(channel)
     if (channel === 'shared_db') this.expiries.delete(key)
-    if (value === null || !states.has(key)) this.#sortedKeys.delete(channel)
-    if (value === null) states.delete(key)
-    else states.set(key, { value, by })
+    if (channel === 'device_state' && after === null && before !== undefined)
+      this.#withdrawn.set(key, { ...before, lastAt: Date.now() })
   }
 
   async #askExpiries(): Promise<void> {
-    const { size } = this.states['shared_db']!
+    const { size } = this.stateOf('shared_db')
     if (size === 0 || performance.now() - this.#expiriesAt < size * expiriesEveryMsPerValue) return
     this.#expiriesAt = performance.now()
     const values = await ask<DatabaseValue[]>('/db?expiring=true').catch(() => undefined)
@@ -290,8 +298,7 @@ export class Live {
     for (const { peer, entity, heardAgoMs } of dead) {
       if (this.#lastKnown.has(peer)) continue
       const lastAt = Date.now() - heardAgoMs
-      this.#lastKnown.set(peer, new Map())
-      const entries = await ask<Explanation['entries']>(
+      const entries = await ask<EntryView[]>(
         `/entries?server=${entity}&channel=device_state`,
       ).catch(() => [])
       this.#lastKnown.set(
@@ -302,6 +309,16 @@ export class Live {
       this.onChange()
     }
   }
+}
+
+/** Puts 999 before 1000. `Intl.Collator` would be too slow for 20,000 lamps. */
+function inNumericOrder(names: readonly string[]): string[] {
+  const padded = (name: string): string =>
+    name.replaceAll(/\d+/g, (digits) => digits.padStart(16, '0'))
+  return names
+    .map((name) => ({ name, order: `${padded(name)} ${name}` }))
+    .sort((a, b) => (a.order < b.order ? -1 : 1))
+    .map(({ name }) => name)
 }
 
 /** The same in all tabs. Without the storage of the browser each tab has its own. */

@@ -1,6 +1,6 @@
 /** The words and times that the page shows. */
+import { builtInChannel } from '../../model/built-in-channels.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import type { MailboxCounts } from '../../model/mailbox.ts'
 
 /** The words for the states. Those that need attention are first. */
 export const words: Readonly<Record<DeviceState, string>> = {
@@ -15,8 +15,21 @@ export const words: Readonly<Record<DeviceState, string>> = {
   INVALID: 'Invalid',
 }
 export const wordOf = (state: unknown): string => words[state as DeviceState] ?? 'No state'
-export const messagesOf = ({ newMessages, oldMessages }: MailboxCounts): string =>
-  `${newMessages} new, ${oldMessages} old`
+
+/** A value of any channel. Null stands for a key without a value. */
+export function valueText(channel: string, value: unknown): string {
+  if (channel === 'device_state') return wordOf(value)
+  if (value === null) return 'Deleted'
+  return builtInChannel(channel)?.format(value) ?? JSON.stringify(value)
+}
+
+/** Such as "dead: its port is closed". */
+export const statusText = (status: string, reason: string | undefined): string =>
+  reason === undefined ? status : `${status}: ${reason}`
+
+/** Such as "1 server" and "3 servers". */
+export const counted = (count: number, noun: string): string =>
+  `${count.toLocaleString()} ${noun}${count === 1 ? '' : 's'}`
 
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hour12: false })
 const minutes = new Intl.DateTimeFormat(undefined, { timeStyle: 'short', hour12: false })

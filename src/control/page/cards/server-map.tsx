@@ -3,9 +3,9 @@
  * behind a line.
  */
 import type { JSX } from 'preact'
-import { mapServersMax } from '../inspection/connections.ts'
-import type { Member } from '../schemas.ts'
-import { isHere } from './live.ts'
+import { mapServersMax } from '../../inspection/connections.ts'
+import type { Member } from '../../schemas.ts'
+import { isHere } from '../live.ts'
 
 interface Place {
   readonly member: Member
@@ -20,17 +20,16 @@ export function ServerMap({
 }: {
   readonly members: readonly Member[]
 }): JSX.Element | null {
-  const [live, dead] = [members.filter(isHere), members.filter(({ status }) => status === 'dead')]
+  const live = members.filter(isHere)
+  const dead = members.filter(({ status }) => status === 'dead')
   if (live.length + dead.length < 2 || live.length > mapServersMax || dead.length >= mapServersMax)
     return null
   const height = Math.max(live.length > 2 ? 70 + 16 * live.length : 56, 46 * dead.length + 10)
   const centre = dead.length > 0 ? 120 : 170
   const places = live.map((member, index): Place => {
     const angle = (2 * Math.PI * index) / live.length
-    const [x, y] = [
-      centre - (centre - 44) * Math.cos(angle),
-      height / 2 - (height / 2 - 26) * Math.sin(angle),
-    ]
+    const x = centre - (centre - 44) * Math.cos(angle)
+    const y = height / 2 - (height / 2 - 26) * Math.sin(angle)
     return { member, x, y, isNameAbove: y < height / 2 - 1 }
   })
   const lines = places.flatMap((from, index) =>
@@ -51,7 +50,7 @@ export function ServerMap({
   return (
     <svg class="map" viewBox={`0 0 340 ${height}`} role="img" aria-label={label}>
       {lines}
-      {dead.length > 0 && <line class="cut" x1="245" y1="0" x2="245" y2={height} />}
+      {dead.length > 0 && <line class="partition" x1="245" y1="0" x2="245" y2={height} />}
       {[...places, ...behind].map(({ member, x, y, isNameAbove }) => (
         <g key={member.peer} data-status={member.status}>
           <circle cx={x} cy={y} r="8" />

@@ -1,0 +1,59 @@
+/** The frame of every dialog, and how a dialog reports a failed request. */
+import type { ComponentChildren, JSX } from 'preact'
+import { useEffect, useRef, useState } from 'preact/hooks'
+
+interface SheetProps {
+  readonly id: string
+  readonly title: ComponentChildren
+  readonly onClose: () => void
+  readonly children: ComponentChildren
+}
+
+export function Sheet({ id, title, onClose, children }: SheetProps): JSX.Element {
+  const dialog = useRef<HTMLDialogElement>(null)
+  useEffect(() => dialog.current!.showModal(), [])
+  return (
+    // A click beside the sheet lands on the dialog itself.
+    <dialog
+      id={id}
+      ref={dialog}
+      aria-labelledby={`${id}-title`}
+      onClose={onClose}
+      onClick={({ target }) => target === dialog.current && dialog.current!.close()}
+    >
+      <div>
+        <h2 id={`${id}-title`}>
+          {title}
+          <button type="button" aria-label="Close" onClick={() => dialog.current!.close()}>
+            ✕
+          </button>
+        </h2>
+        {children}
+      </div>
+    </dialog>
+  )
+}
+
+export function Failure({ error }: { readonly error: string | undefined }): JSX.Element | null {
+  if (error === undefined) return null
+  return (
+    <p class="rule" role="alert" data-tone="bad">
+      That failed: {error}
+    </p>
+  )
+}
+
+interface Action {
+  /** Why the last attempt failed. */
+  readonly error: string | undefined
+  readonly attempt: (request: () => Promise<unknown>) => void
+}
+
+export function useAction(): Action {
+  const [error, setError] = useState<string>()
+  const attempt: Action['attempt'] = (request) => {
+    setError(undefined)
+    request().catch(({ message }: Error) => setError(message))
+  }
+  return { error, attempt }
+}

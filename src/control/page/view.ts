@@ -1,0 +1,44 @@
+/** How the page is searched and arranged. It is in the URL, for bookmarks and wall displays. */
+import { useState } from 'preact/hooks'
+
+const groupings = ['kind', 'server', 'none'] as const
+
+export interface View {
+  readonly search: string
+  readonly group: (typeof groupings)[number]
+  readonly density: 'normal' | 'dense'
+  /** Only lamps in this state are shown. Empty: all lamps. */
+  readonly state: string
+}
+
+const defaults: View = { search: '', group: 'kind', density: 'normal', state: '' }
+
+export function useView(): readonly [View, (change: Partial<View>) => void] {
+  const [view, setView] = useState(readUrl)
+  const changeView = (change: Partial<View>): void => {
+    const next = { ...view, ...change }
+    setView(next)
+    writeUrl(next)
+  }
+  return [view, changeView]
+}
+
+function readUrl(): View {
+  const query = new URLSearchParams(location.search)
+  return {
+    search: query.get('search') ?? defaults.search,
+    group: groupings.find((group) => group === query.get('group')) ?? defaults.group,
+    density: query.get('density') === 'dense' ? 'dense' : defaults.density,
+    state: query.get('state') ?? defaults.state,
+  }
+}
+
+function writeUrl(view: View): void {
+  const changed = Object.entries(view).filter(
+    ([name, value]) => value !== defaults[name as keyof View],
+  )
+  // Unlike `location`, this keeps a name and a password, which `replaceState` must not change.
+  const url = new URL(document.URL)
+  url.search = new URLSearchParams(changed).toString()
+  history.replaceState(null, '', url)
+}
