@@ -1,5 +1,5 @@
 /**
- * libp2p 3.5.2 and yamux 8.0.3 write to their sockets more often than they must. Each write takes
+ * libp2p 3.6.2 and yamux 8.0.3 write to their sockets more often than they must. Each write takes
  * as much time as all other work for a message.
  */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'

@@ -39,7 +39,7 @@ export class GossipTopic {
       maxOutboundBufferSize: 4 * publishMaxBytes,
       maxInboundDataLength: 2 * publishMaxBytes,
 
-      // Trap: the timer of the heartbeat outlives the node, and the process cannot exit before.
+      // A call of `graft` takes effect with the next heartbeat.
       heartbeatInterval: 250,
       // Forwarding needs few links, and `graft` adds those that it cannot do without.
       D: 6,

@@ -1,6 +1,6 @@
 /**
  * The configuration of libp2p. In this folder, a comment that begins with "Trap" explains what
- * fails in a cluster without its line. These comments are true for libp2p 3.5.2, gossipsub 17.2.2
+ * fails in a cluster without its line. These comments are true for libp2p 3.6.2, gossipsub 17.2.9
  * and yamux 8.0.3. After an upgrade, check each one in the library, and delete those that are not.
  */
 import './compat-node-20.ts'
@@ -44,11 +44,9 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
     getCiphers().includes('chacha20-poly1305') ? {} : { crypto: pureJsCrypto },
   )
 
-  // Trap: libp2p aborts a stream with 4 MiB of unread data, but the default window grows to 16 MiB.
-  const muxer = yamux({
-    enableKeepAlive: false,
-    streamOptions: { maxStreamWindowSize: 2 * 1024 * 1024 },
-  })
+  // Without keep-alive, yamux knows no round-trip time and never enlarges a window. So a stream has
+  // at most 256 KiB in flight, which limits how long a sync delays other messages.
+  const muxer = yamux({ enableKeepAlive: false })
 
   return createLibp2p({
     // Trap: a peer could connect before the listeners of the node exist.
