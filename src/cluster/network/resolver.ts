@@ -2,15 +2,19 @@
  * Looks up host names with the resolver of the system, so that `/etc/hosts`, search domains and
  * `nsswitch.conf` apply. `dns.lookup` cannot be cancelled: while a name server is silent, it
  * occupies the thread pool of the application and keeps the process alive. So `getent` does the
- * work in a child process, where the system has it.
+ * work in a child process, where that is possible.
  */
 import { execFile } from 'node:child_process'
 import { lookup } from 'node:dns/promises'
-import { existsSync } from 'node:fs'
 import { isIP } from 'node:net'
+import { setImmediate } from 'node:timers/promises'
 import { promisify } from 'node:util'
 
-const getent = '/usr/bin/getent'
+/** `getent` exits with this status if the name has no address. */
+const notFoundStatus = 2
+
+/** Resolves in the turn of the event loop in which the latest lookup starts. */
+let lastTurn = Promise.resolve()
 
 /**
  * The IP addresses of a name. Rejects if it has none. The resolver has its own timeouts, such as 5
@@ -18,13 +22,29 @@ const getent = '/usr/bin/getent'
  */
 export async function resolveName(name: string, signal: AbortSignal): Promise<string[]> {
   signal.throwIfAborted()
-  // `getent` leaves out a family in which no card has an address, also for loopback.
+  // `getent` leaves out a family in which no interface has an address, also for loopback.
   if (name === 'localhost') return ['127.0.0.1', '::1']
   if (name.startsWith('-')) throw new Error(`${name} is not a host name`)
-  if (!existsSync(getent)) return (await lookup(name, { all: true })).map(({ address }) => address)
-  const { stdout } = await promisify(execFile)(getent, ['ahosts', name], {
-    signal,
-    killSignal: 'SIGKILL',
-  })
+
+  try {
+    return await runGetent(name, signal)
+  } catch (error) {
+    const isNotFound = (error as { code?: unknown }).code === notFoundStatus
+    if (isNotFound || signal.aborted) throw error
+
+    // `getent` is missing, lacks `ahosts`, or is forbidden by the permission model of Node.js.
+    const found = await lookup(name, { all: true })
+    return found.map(({ address }) => address)
+  }
+}
+
+async function runGetent(name: string, signal: AbortSignal): Promise<string[]> {
+  // The start of a process blocks the event loop for milliseconds, so each gets a turn of its own.
+  lastTurn = lastTurn.then(() => setImmediate())
+  await lastTurn
+  signal.throwIfAborted()
+
+  const options = { signal, killSignal: 'SIGKILL' } as const
+  const { stdout } = await promisify(execFile)('/usr/bin/getent', ['ahosts', name], options)
   return [...new Set(stdout.match(/^\S+/gm))].filter((address) => isIP(address) > 0)
 }
