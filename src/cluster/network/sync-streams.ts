@@ -45,6 +45,8 @@ export async function* requestOn(
     }
   } finally {
     clearTimeout(silence)
+    // If the caller has stopped reading, the peer must not send the rest.
+    if (stream.remoteWriteStatus !== 'closed') stream.abort(new Error('the sync was abandoned'))
   }
 }
 
@@ -74,12 +76,17 @@ const encode = (source: Iterable<Uint8Array>): Iterable<Uint8Array> =>
 const decode = (stream: Stream): AsyncIterable<Part> =>
   lp.decode(stream, { maxDataLength: partMaxBytes })
 
-/** Writes to a stream at the pace of the reader, and closes it for writing. */
+/**
+ * Writes to a stream, and closes it for writing. It takes the next part only when all but a window
+ * of 256 KiB has reached the process of the peer.
+ */
 function sendTo(stream: Stream) {
   return async (source: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> => {
     let bytes = 0
     for await (const part of source) {
-      if (!stream.send(part)) await stream.onDrain()
+      stream.send(part)
+      // Trap: each window update is a drain, also one that is smaller than the bytes that wait.
+      while (stream.writableNeedsDrain) await stream.onDrain()
 
       bytes += part.length
       if (bytes > shortResponseBytes) await setImmediate()
