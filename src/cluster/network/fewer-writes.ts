@@ -3,103 +3,106 @@
  * as much time as all other work for a message.
  */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
+import { decorate } from './decorate.ts'
 
-/**
- * The TCP transport writes each part of an encrypted frame as a packet of its own. This joins the
- * parts.
- */
-export const joinedWrites = <Connection extends MessageStream>(
-  connection: Connection,
-): Connection => withSend(connection, (data) => connection.send(data.subarray()))
-
-/**
- * Yamux's header: version, type, flags (2 bytes), stream (4) and length (4). A window update has
- * nothing else.
- */
-const headerBytes = 12
+/** The header of a yamux frame. A window update has no body, and its length is the increment. */
+const header = { bytes: 12, typeAt: 1, flagsAt: 2, streamAt: 4, lengthAt: 8 }
 const frameTypes = { windowUpdate: 1, goAway: 3 }
-/** Far below the 256 KiB that a sender can always send without an update. */
+/** A window update is sent for this many bytes, far fewer than the window of 256 KiB. */
 const unreportedMaxBytes = 32 * 1024
-/** Most of so many streams with unreported bytes have ended. */
+/** All updates are sent when this many streams have one, since most of these streams have closed. */
 const unreportedStreamsMax = 16
-/** So many bytes are worth a write of their own. */
+/** Frames are written at once when they add up to this size. */
 const heldMaxBytes = 16 * 1024
-
-/** Yamux with fewer frames, and fewer writes for them. */
-export const withFewerWrites = (muxer: StreamMuxerFactory): StreamMuxerFactory => ({
-  protocol: muxer.protocol,
-  createStreamMuxer: (connection) =>
-    muxer.createStreamMuxer(withSend(connection, rareWindowUpdates(oneWritePerTurn(connection)))),
-})
 
 type Send = (frame: Uint8Array) => boolean
 
-/**
- * Yamux tells the sender after each message that it has read it. This adds the updates of a stream
- * up until they are worth a frame.
- */
-function rareWindowUpdates(send: Send): MessageStream['send'] {
-  const unreported = new Map<number, number>()
-  const report = (stream: number): boolean => {
-    const frame = Buffer.alloc(headerBytes)
-    frame[1] = frameTypes.windowUpdate
-    frame.writeUInt32BE(stream, 4)
-    frame.writeUInt32BE(unreported.get(stream)!, 8)
-    unreported.delete(stream)
-    return send(frame)
-  }
-  return (data) => {
-    const frame = data.subarray()
-    const header = new DataView(frame.buffer, frame.byteOffset, headerBytes)
-    if (frame[1] !== frameTypes.windowUpdate || header.getUint16(2) !== 0) return send(frame)
-    if (unreported.size >= unreportedStreamsMax)
-      for (const stream of unreported.keys()) report(stream)
-    const stream = header.getUint32(4)
-    const bytes = (unreported.get(stream) ?? 0) + header.getUint32(8)
-    unreported.set(stream, bytes)
-    return bytes < unreportedMaxBytes || report(stream)
+/** Joins the parts of an encrypted frame, which the TCP transport would write one by one. */
+export function joinedWrites<Socket extends MessageStream>(socket: Socket): Socket {
+  const send: MessageStream['send'] = (data) => socket.send(data.subarray())
+  return decorate<MessageStream>(socket, { send }) as Socket
+}
+
+/** Makes yamux send fewer frames, and use fewer writes for them. */
+export function withFewerWrites(muxer: StreamMuxerFactory): StreamMuxerFactory {
+  return {
+    protocol: muxer.protocol,
+    createStreamMuxer(connection) {
+      const send = rareWindowUpdates(oneWritePerTurn(connection))
+      return muxer.createStreamMuxer(decorate(connection, { send }))
+    },
   }
 }
 
+/** Yamux sends a window update after each message. This adds up the updates of each stream. */
+function rareWindowUpdates(send: Send): MessageStream['send'] {
+  const unreported = new Map<number, number>()
+
+  const report = (stream: number, bytes: number): boolean => {
+    unreported.delete(stream)
+    return send(windowUpdate(stream, bytes))
+  }
+
+  return (data) => {
+    const frame = data.subarray()
+    const view = new DataView(frame.buffer, frame.byteOffset, header.bytes)
+    // With flags, a window update also opens or closes its stream.
+    const isPlainUpdate =
+      frame[header.typeAt] === frameTypes.windowUpdate && view.getUint16(header.flagsAt) === 0
+    if (!isPlainUpdate) return send(frame)
+
+    if (unreported.size >= unreportedStreamsMax) {
+      for (const [stream, bytes] of unreported) report(stream, bytes)
+    }
+
+    const stream = view.getUint32(header.streamAt)
+    const bytes = (unreported.get(stream) ?? 0) + view.getUint32(header.lengthAt)
+    if (bytes >= unreportedMaxBytes) return report(stream, bytes)
+
+    unreported.set(stream, bytes)
+    return true
+  }
+}
+
+function windowUpdate(stream: number, bytes: number): Uint8Array {
+  const frame = Buffer.alloc(header.bytes)
+  frame[header.typeAt] = frameTypes.windowUpdate
+  frame.writeUInt32BE(stream, header.streamAt)
+  frame.writeUInt32BE(bytes, header.lengthAt)
+  return frame
+}
+
 /**
- * Yamux writes each frame by itself, and to open a stream takes several. This joins those that
+ * Yamux writes each frame by itself, and to open a stream takes several. This joins the frames that
  * follow from one event.
  */
 function oneWritePerTurn(connection: MessageStream): Send {
-  let [held, heldBytes]: [Uint8Array[], number] = [[], 0]
+  const held: Uint8Array[] = []
+  let heldBytes = 0
+
   const write = (): boolean => {
-    const data = held.length === 1 ? held[0]! : Buffer.concat(held)
-    ;[held, heldBytes] = [[], 0]
-    return connection.send(data)
+    heldBytes = 0
+    return connection.send(Buffer.concat(held.splice(0)))
   }
+
   const writeHeld = (): void => {
     try {
       if (held.length > 0) write()
     } catch {
-      // The connection has ended, and reports it.
+      // The connection has closed, and libp2p reports that.
     }
   }
+
   return (frame) => {
     held.push(frame)
     heldBytes += frame.length
+
     // The connection closes right after a "go away".
-    if (heldBytes >= heldMaxBytes || frame[1] === frameTypes.goAway) return write()
-    // When all promises that can settle now have done so.
+    const isUrgent = heldBytes >= heldMaxBytes || frame[header.typeAt] === frameTypes.goAway
+    if (isUrgent) return write()
+
+    // The write follows when all promises that can settle now have done so.
     if (held.length === 1) queueMicrotask(() => process.nextTick(writeHeld))
     return !connection.writableNeedsDrain
   }
 }
-
-/** The same connection with another way to send. */
-const withSend = <Connection extends MessageStream>(
-  connection: Connection,
-  send: MessageStream['send'],
-): Connection =>
-  new Proxy(connection, {
-    get(target, name) {
-      if (name === 'send') return send
-      const member = target[name as keyof Connection]
-      const isMethod = typeof member === 'function' && !Object.hasOwn(target, name)
-      return isMethod ? member.bind(target) : member
-    },
-  })

@@ -2,6 +2,8 @@
 import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
 import type { PeerId } from '@libp2p/interface'
+import { decorate } from './decorate.ts'
+import { GossipStreams } from './gossip-streams.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
 import type { NetworkHandlers } from './network.ts'
 
@@ -21,7 +23,7 @@ export class GossipTopic {
 
   /** The service for libp2p. */
   service(): ReturnType<typeof gossipsub> {
-    return gossipsub({
+    const create = gossipsub({
       // The messages contain their own signature.
       globalSignaturePolicy: 'StrictNoSign',
       msgIdFn: ({ data }) => hash('sha1', data, 'buffer'),
@@ -68,6 +70,11 @@ export class GossipTopic {
       opportunisticGraftTicks: 1,
       scoreThresholds: { opportunisticGraftThreshold: Number.MAX_VALUE },
     })
+
+    return (components) => {
+      const registrar = new GossipStreams().registrar(components.registrar)
+      return create(decorate(components, { registrar }))
+    }
   }
 
   /** Reports the neighbours and messages of a node. Call it before the node starts. */

@@ -1,0 +1,79 @@
+/**
+ * Opens gossipsub's streams to all peers at the same time.
+ *
+ * Trap: gossipsub opens them from one queue, and waits for each peer to respond. A link that is
+ * slow or has just failed would hold up all peers that connect after it. So gossipsub gets
+ * connections on which `newStream` never waits: it fails until the stream is open, and gossipsub is
+ * then told of the peer again.
+ */
+import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
+import type { Connection, Stream, Topology } from '@libp2p/interface'
+import { decorate } from './decorate.ts'
+import { limits } from './limits.ts'
+
+type Registrar = GossipSubComponents['registrar']
+
+export class GossipStreams {
+  /** By peer, the stream that gossipsub has asked for and not taken yet. */
+  readonly #pending = new Map<string, Stream | 'opening'>()
+  #topology: Topology | undefined
+
+  /** The registrar for gossipsub, which gets all its connections from there. */
+  registrar(registrar: Registrar): Registrar {
+    return decorate(registrar, {
+      handle: (protocol, handler, options) =>
+        registrar.handle(
+          protocol,
+          (stream, connection) => handler(stream, this.#withoutWaiting(connection)),
+          options,
+        ),
+      register: (protocol, topology) => {
+        this.#topology = topology
+        return registrar.register(protocol, {
+          ...topology,
+          onConnect: (_, connection) => this.#offer(connection),
+        })
+      },
+    })
+  }
+
+  #offer(connection: Connection): void {
+    void this.#topology?.onConnect?.(connection.remotePeer, this.#withoutWaiting(connection))
+  }
+
+  #withoutWaiting(connection: Connection): Connection {
+    return decorate(connection, {
+      newStream: async (protocols) => {
+        const peer = connection.remotePeer.toString()
+        const pending = this.#pending.get(peer)
+        if (pending === undefined) void this.#open(connection, protocols)
+        if (typeof pending !== 'object') throw new Error('the stream is not open yet')
+
+        this.#pending.delete(peer)
+        return pending
+      },
+    })
+  }
+
+  async #open(connection: Connection, protocols: string | string[]): Promise<void> {
+    const peer = connection.remotePeer.toString()
+    this.#pending.set(peer, 'opening')
+
+    try {
+      const signal = AbortSignal.timeout(limits.stepMs)
+      const stream = await connection.newStream(protocols, { signal })
+      // The connection can close while libp2p records the protocol.
+      if (stream.status !== 'open') throw new Error('the stream has closed')
+
+      this.#pending.set(peer, stream)
+      stream.addEventListener('close', () => {
+        if (this.#pending.get(peer) === stream) this.#pending.delete(peer)
+      })
+      this.#offer(connection)
+    } catch (error) {
+      // gossipsub does not try again, so the peer needs a new connection.
+      this.#pending.delete(peer)
+      if (connection.status === 'open') connection.abort(error as Error)
+    }
+  }
+}
