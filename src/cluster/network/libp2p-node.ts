@@ -31,6 +31,9 @@ export interface Libp2pNodeOptions {
   readonly privateNetwork: Pick<ConnectionProtector, 'protect'> | undefined
 }
 
+/** A node has one connection with each of up to 200 servers, and some more while they restart. */
+const connectionsMax = 300
+
 /** The progress event of a dial whose address has responded. */
 export const respondedEvent = 'lampfield:responded'
 
@@ -68,13 +71,14 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
     connectionManager: {
       // Trap: by default libp2p resets the sixth connection per second from one address.
       inboundConnectionThreshold: 1000,
-      // A handshake on a slow link holds its place for long.
-      maxIncomingPendingConnections: 32,
+      // Trap: libp2p resets the connections above these limits, and the peer takes that for another
+      // cluster key or a missing node. After a restart, all peers dial at once.
+      maxConnections: connectionsMax,
+      maxIncomingPendingConnections: connectionsMax,
       // Trap: this timeout covers the whole handshake, also in a dial that has a signal.
       addressDialTimeout: limits.stepMs,
       inboundUpgradeTimeout: limits.stepMs,
       inboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
-      outboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
     },
     // Trap: the monitor takes a stall of this process for the death of all peers.
     connectionMonitor: { enabled: false },
