@@ -6,7 +6,7 @@ import type { Libp2pNode } from './libp2p-node.ts'
 import { limits } from './limits.ts'
 import { Pings } from './pings.ts'
 
-/** The record of a peer is deleted so long after its last connection has closed. */
+/** The record of a peer without a connection is deleted after this time. */
 const forgetMs = 10_000
 
 interface Opened {
@@ -36,9 +36,8 @@ export class Connections {
       this.#closed.add(connection)
       this.#closeUnusable(connection)
     })
-    node.addEventListener('peer:disconnect', ({ detail: peerId }) => {
-      setTimeout(() => this.#forget(peerId), forgetMs).unref()
-    })
+    node.addEventListener('peer:disconnect', ({ detail: peerId }) => this.#forgetLater(peerId))
+    node.addEventListener('peer:discovery', ({ detail: { id } }) => this.#forgetLater(id))
   }
 
   /** The first connection with a peer. */
@@ -108,8 +107,12 @@ export class Connections {
    * Trap: libp2p remembers every peer, and each start of a node is a new one. Its services still
    * need the record at the moment when a connection closes.
    */
-  #forget(peerId: PeerId): void {
-    if (this.#node.getConnections(peerId).length > 0) return
-    this.#node.peerStore.delete(peerId).catch(() => {})
+  #forgetLater(peerId: PeerId): void {
+    const forget = (): void => {
+      const isKept =
+        peerId.equals(this.#node.peerId) || this.#node.getConnections(peerId).length > 0
+      if (!isKept) this.#node.peerStore.delete(peerId).catch(() => {})
+    }
+    setTimeout(forget, forgetMs).unref()
   }
 }

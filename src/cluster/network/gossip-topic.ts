@@ -113,6 +113,10 @@ export class GossipTopic {
     })
   }
 
+  get neighbourCount(): number {
+    return this.#hosts.size
+  }
+
   isNeighbour(peer: string): boolean {
     return this.#hosts.has(peer)
   }

@@ -17,6 +17,7 @@ import { reachable } from './address.ts'
 import { joinedWrites, withFewerWrites } from './fewer-writes.ts'
 import type { Identity } from './identity.ts'
 import { limits } from './limits.ts'
+import type { Mdns } from './mdns.ts'
 
 export type Libp2pNode = Libp2p<{ identify: Identify; pubsub: GossipSub; addresses: OwnAddresses }>
 
@@ -26,6 +27,7 @@ export interface Libp2pNodeOptions {
   readonly identity: Identity
   readonly listen: readonly string[]
   readonly pubsub: ReturnType<typeof gossipsub>
+  readonly mdns: Mdns | undefined
   readonly gater: ConnectionGater
   /** Applies the cluster key, if there is one. */
   readonly privateNetwork: Pick<ConnectionProtector, 'protect'> | undefined
@@ -39,7 +41,7 @@ export const respondedEvent = 'lampfield:responded'
 
 /** Returns a node that is not started. */
 export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode> {
-  const { identity, listen, pubsub, gater, privateNetwork } = options
+  const { identity, listen, pubsub, mdns, gater, privateNetwork } = options
 
   // Trap: Bun lacks the cipher that noise takes from Node.js for long messages, and the connection
   // then fails without an error.
@@ -59,6 +61,7 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
     transports: [tcp()],
     connectionEncrypters: [encrypter],
     streamMuxers: [() => withFewerWrites(muxer())],
+    peerDiscovery: mdns?.peerDiscovery ?? [],
     connectionGater: gater,
     connectionProtector: ({ events }) => {
       // Trap: a second after a listener has opened or closed, libp2p updates its own peer record,
@@ -86,6 +89,7 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
       // Trap: if identify fails, gossipsub never uses the connection.
       identify: identify({ timeout: limits.stepMs }),
       pubsub,
+      ...(mdns && { mdns: () => mdns }),
       addresses: (components: Components) => new OwnAddresses(components.addressManager),
     },
   })

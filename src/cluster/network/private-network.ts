@@ -1,57 +1,81 @@
 /** The cluster key: without it, a host cannot exchange a byte with this node. */
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import type { ConnectionProtector, MessageStream, MultiaddrConnection } from '@libp2p/interface'
 import { preSharedKey } from '@libp2p/pnet'
 import { byteStream } from '@libp2p/utils'
-import { hostOf } from './address.ts'
 import type { Log } from '../environment.ts'
+import { hostOf } from './address.ts'
 import { joinedWrites } from './fewer-writes.ts'
 import { limits } from './limits.ts'
 
-/**
- * The name of a key, which goes first over a connection. It is a hash and tells nothing about the
- * key.
- */
-const nameBytes = 16
+/** A connection begins with the ID of its key: a hash, which tells nothing about the key. */
+const keyIdBytes = 16
+/** A host with a wrong key is logged once, if it is among the first so many. */
+const loggedHostsMax = 1000
+
+interface Key {
+  readonly id: Buffer
+  readonly protector: ConnectionProtector
+}
 
 /**
  * A libp2p private network that accepts several keys, so that the cluster key can be replaced while
- * the cluster runs. The dialling side uses its first key and sends the name of it.
+ * the cluster runs. The dialling side uses its first key. Returns undefined if there is no key.
  */
 export function privateNetwork(
   clusterKeys: readonly Uint8Array[],
   log: Log,
-  onStranger: (host: string) => void,
-): () => ConnectionProtector {
-  const keys = clusterKeys.map((key) => {
-    const digest = createHash('sha256').update(key).digest('hex')
-    const psk = Buffer.from(`/key/swarm/psk/1.0.0/\n/base16/\n${digest}`)
-    return {
-      name: createHash('sha256').update(digest).digest().subarray(0, nameBytes),
-      protector: preSharedKey({ psk, timeout: limits.exchangeMs })(),
-    }
-  })
-  const strangers = new Set<string>()
-  const protect = async (connection: MultiaddrConnection): Promise<MessageStream> => {
-    const bytes = byteStream(connection)
-    const signal = AbortSignal.timeout(limits.exchangeMs)
-    if (connection.direction === 'outbound') {
-      await bytes.write(keys[0]!.name, { signal })
-      bytes.unwrap()
-      return keys[0]!.protector.protect(connection)
-    }
-    const name = await bytes.read({ bytes: nameBytes, signal })
-    bytes.unwrap()
-    const key = keys.find((each) => Buffer.compare(each.name, name.subarray()) === 0)
-    if (key !== undefined) return key.protector.protect(connection)
-    const host = hostOf(connection.remoteAddr.toString())
-    onStranger(host)
-    if (!strangers.has(host))
-      log.warn(`${host} tried to connect without the cluster key or with another one`)
-    if (strangers.size < 1000) strangers.add(host)
-    throw new Error('the cluster keys differ')
+  onWrongKey: (host: string) => void,
+): ConnectionProtector | undefined {
+  const keys = clusterKeys.map(deriveKey)
+  const [firstKey] = keys
+  if (firstKey === undefined) return undefined
+
+  const loggedHosts = new Set<string>()
+  const reportWrongKey = (host: string): void => {
+    onWrongKey(host)
+    if (loggedHosts.has(host)) return
+
+    log.warn(`${host} tried to connect without the cluster key or with another one`)
+    if (loggedHosts.size < loggedHostsMax) loggedHosts.add(host)
   }
-  return () => ({
-    protect: (connection) => protect(joinedWrites(connection as MultiaddrConnection)),
-  })
+
+  return {
+    async protect(connection) {
+      const socket = joinedWrites(connection as MultiaddrConnection)
+      if (socket.direction === 'outbound') {
+        await writeKeyId(socket, firstKey.id)
+        return firstKey.protector.protect(socket)
+      }
+
+      const id = await readKeyId(socket)
+      const key = keys.find((each) => each.id.equals(id))
+      if (key !== undefined) return key.protector.protect(socket)
+
+      reportWrongKey(hostOf(socket.remoteAddr.toString()))
+      throw new Error('the cluster keys differ')
+    },
+  }
+}
+
+function deriveKey(clusterKey: Uint8Array): Key {
+  const digest = hash('sha256', clusterKey)
+  const psk = Buffer.from(`/key/swarm/psk/1.0.0/\n/base16/\n${digest}`)
+  return {
+    id: hash('sha256', digest, 'buffer').subarray(0, keyIdBytes),
+    protector: preSharedKey({ psk, timeout: limits.exchangeMs })(),
+  }
+}
+
+async function writeKeyId(socket: MessageStream, id: Uint8Array): Promise<void> {
+  const bytes = byteStream(socket)
+  await bytes.write(id, { signal: AbortSignal.timeout(limits.exchangeMs) })
+  bytes.unwrap()
+}
+
+async function readKeyId(socket: MessageStream): Promise<Uint8Array> {
+  const bytes = byteStream(socket)
+  const id = await bytes.read({ bytes: keyIdBytes, signal: AbortSignal.timeout(limits.exchangeMs) })
+  bytes.unwrap()
+  return id.subarray()
 }

@@ -1,0 +1,133 @@
+/**
+ * Peer discovery with `@libp2p/mdns`, which libp2p runs for as long as the node. It suffices on a
+ * private IPv4 network behind the default route. `mdns-supplement.ts` covers other networks.
+ *
+ * A node queries when it starts, and then once a minute. It also answers its own query, which
+ * announces it to the others. One side that hears the other is enough, because it dials.
+ */
+import type { RemoteInfo } from 'node:dgram'
+import type { EventEmitter } from 'node:events'
+import type { PeerDiscovery, PeerInfo, Startable } from '@libp2p/interface'
+import { mdns, type MulticastDNSComponents } from '@libp2p/mdns'
+import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
+import type { Packet } from 'dns-packet'
+import { reachable } from './address.ts'
+import { isPrivate } from './admission.ts'
+import { isOnLocalNetwork } from './cards.ts'
+import { decorate } from './decorate.ts'
+
+/** The library cannot change its interval, so it must suit 200 nodes: three queries a second. */
+const queryIntervalMs = 60_000
+/** A node answers at most once in this time, as RFC 6762 demands. */
+const answerGapMs = 1000
+/** On average, this many nodes of a cluster answer a query. The one that asks needs only one. */
+const answersPerQuery = 3
+/** More addresses would not fit into one packet. */
+export const addressesPerPacket = 6
+
+/** The library passes on any multiaddress, also one with a name. */
+const tcpAddress = /^\/ip[46]\/[^/]+\/tcp\/\d+$/
+
+/** The name of a node in its DNS records. */
+export const instanceNameOf = (peer: string): string => peer.slice(-20)
+
+export interface MdnsOptions {
+  /** The name of the cluster in DNS records. */
+  readonly serviceTag: string
+  readonly peer: string
+  /** The multiaddresses of this node. It must not throw. */
+  readonly addresses: () => readonly string[]
+  readonly neighbourCount: () => number
+  readonly onPeer: (peer: string, addresses: string[]) => void
+}
+
+/** The instance of multicast-dns that the library has while it runs. */
+type MdnsSocket = EventEmitter & { update: () => void }
+
+export class Mdns implements Startable {
+  /** The option `peerDiscovery` of libp2p. */
+  readonly peerDiscovery = [(components: MulticastDNSComponents) => this.#create(components)]
+
+  readonly #options: MdnsOptions
+  #library: (PeerDiscovery & { mdns?: MdnsSocket }) | undefined
+  /** The packet that the library is handling. */
+  #current: { readonly packet: Packet; readonly sender: string } | undefined
+  #nextAnswerAt = Number.NEGATIVE_INFINITY
+
+  constructor(options: MdnsOptions) {
+    this.#options = options
+  }
+
+  /** Register this as a service: libp2p then calls it after the library's start, in that turn. */
+  start(): void {
+    const socket = this.#library?.mdns
+    if (socket === undefined) return
+
+    socket.on('packet', (packet: Packet, { address }: RemoteInfo) => {
+      this.#current = { packet, sender: address }
+    })
+    // Trap: the library stops listening for errors before a failed bind has been reported.
+    socket.on('error', () => {})
+
+    // Trap: multicast-dns 7.2.5 lists the interfaces in a timer, which throws while no file
+    // descriptor is free. It reads `update` when its socket is bound, which is after this turn.
+    const { update } = socket
+    socket.update = () => {
+      try {
+        update()
+      } catch {
+        // The timer tries again in five seconds.
+      }
+    }
+  }
+
+  /** libp2p stops the library. */
+  stop(): void {}
+
+  #create({ addressManager, logger }: MulticastDNSComponents): PeerDiscovery {
+    const { serviceTag, peer } = this.#options
+    const create = mdns({ serviceTag, peerName: instanceNameOf(peer), interval: queryIntervalMs })
+
+    // Trap: the library asks for the addresses at each query of any program, and libp2p's manager
+    // throws while no file descriptor is free. Without addresses, the library does not answer.
+    const getAddresses = (): Multiaddr[] => (this.#takeTurnToAnswer() ? this.#ownAddresses() : [])
+    const library = create({ addressManager: decorate(addressManager, { getAddresses }), logger })
+
+    // Trap: libp2p's `peer:discovery` reports a peer only once, and not again after a partition.
+    library.addEventListener('peer', (event) => this.#onPeer(event))
+    this.#library = library
+    return library
+  }
+
+  /** If each node answered each query, the packets would grow with the square of the cluster. */
+  #takeTurnToAnswer(): boolean {
+    const { serviceTag, neighbourCount } = this.#options
+    const now = performance.now()
+    const isForCluster = this.#current?.packet.questions?.[0]?.name === serviceTag
+    if (!isForCluster || now < this.#nextAnswerAt || !this.#isSenderLocal()) return false
+
+    this.#nextAnswerAt = now + answerGapMs
+    return Math.random() < answersPerQuery / (neighbourCount() + 1)
+  }
+
+  #ownAddresses(): Multiaddr[] {
+    const { peer, addresses } = this.#options
+    // The library leaves out public addresses, so they must not take the places of others.
+    const announced = addresses().filter(isPrivate).slice(0, addressesPerPacket)
+    return announced.map((address) => multiaddr(`${address}/p2p/${peer}`))
+  }
+
+  #onPeer(event: CustomEvent<PeerInfo>): void {
+    // libp2p's listener comes next, and would store the peer.
+    if (!this.#isSenderLocal()) return event.stopImmediatePropagation()
+
+    const { id, multiaddrs } = event.detail
+    const addresses = multiaddrs.filter((address) => tcpAddress.test(address.toString()))
+    this.#options.onPeer(id.toString(), reachable(addresses))
+  }
+
+  /** The library's socket also receives unicast, which can come from anywhere. */
+  #isSenderLocal(): boolean {
+    return this.#current !== undefined && isOnLocalNetwork(this.#current.sender)
+  }
+}

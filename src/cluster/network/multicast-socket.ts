@@ -1,0 +1,121 @@
+/** A socket for the mDNS group of one IP family, which sends and receives on chosen interfaces. */
+import { createSocket, type Socket } from 'node:dgram'
+import { once } from 'node:events'
+import type { Card } from './cards.ts'
+
+const mdnsPort = 5353
+const groups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const
+
+export type Family = keyof typeof groups
+
+export interface MulticastHandlers {
+  /** `isOnLink`: the packet cannot have passed a router. */
+  onPacket(data: Buffer, sender: string, isOnLink: boolean): void
+  /** Another program has bound the port exclusively. The socket can still send. */
+  onPortTaken(): void
+}
+
+export class MulticastSocket {
+  readonly #family: Family
+  readonly #socket: Socket
+  /**
+   * Linux lets a socket join an IPv4 group on 20 interfaces. These sockets join it on the others,
+   * and Linux then delivers their packets to the main socket too.
+   */
+  readonly #extraMembers: Socket[] = []
+
+  private constructor(family: Family, socket: Socket) {
+    this.#family = family
+    this.#socket = socket
+  }
+
+  /** Rejects if this machine lacks the family, or if no file descriptor is free. */
+  static async open(family: Family, handlers: MulticastHandlers): Promise<MulticastSocket> {
+    // A socket that is bound to the group gets no unicast, and routers do not forward this group.
+    // In IPv6, the zone of the sender shows the link.
+    const canBindGroup = family === 'udp4' && process.platform === 'linux'
+    const binding = bind(family, mdnsPort, canBindGroup ? groups.udp4 : undefined)
+    const socket = await binding.catch((error: NodeJS.ErrnoException) => {
+      if (error.code !== 'EADDRINUSE') throw error
+      handlers.onPortTaken()
+      return bind(family, 0)
+    })
+
+    // An interface that has gone causes errors until it leaves the list.
+    socket.on('error', () => {})
+    socket.on('message', (data, { address }) => {
+      handlers.onPacket(data, address, canBindGroup || address.includes('%'))
+    })
+    return new MulticastSocket(family, socket)
+  }
+
+  /** Joins the group on each interface, and sends its packet there. It never rejects. */
+  async send<Each extends Card>(
+    cards: readonly Each[],
+    packetFor: (card: Each) => Uint8Array,
+  ): Promise<void> {
+    const group = groups[this.#family]
+
+    // The choice of the interface applies to the whole socket, so one packet follows the other.
+    for (const card of cards) {
+      const local = this.#localAddressOf(card)
+      if (local === undefined) continue
+
+      try {
+        this.#socket.setMulticastInterface(local)
+        this.#join(local)
+        await new Promise((resolve) => this.#socket.send(packetFor(card), mdnsPort, group, resolve))
+      } catch {
+        // The interface has just gone, or its address is not usable yet.
+      }
+    }
+  }
+
+  /** Call it when the interfaces have changed: one that has gone keeps its place in a socket. */
+  closeExtraMembers(): void {
+    for (const member of this.#extraMembers.splice(0)) member.close()
+  }
+
+  close(): void {
+    this.closeExtraMembers()
+    this.#socket.close()
+  }
+
+  #localAddressOf({ name, infos }: Card): string | undefined {
+    if (this.#family === 'udp4') return infos.find(({ family }) => family === 'IPv4')?.address
+    return infos.some(({ family }) => family === 'IPv6') ? `::%${name}` : undefined
+  }
+
+  #join(local: string): void {
+    const group = groups[this.#family]
+    for (const member of [this.#socket, ...this.#extraMembers]) {
+      if (tryToJoin(member, group, local) !== 'full') return
+    }
+
+    const member = createSocket(this.#family)
+    if (tryToJoin(member, group, local) === 'joined') this.#extraMembers.push(member)
+    else member.close()
+  }
+}
+
+async function bind(family: Family, port: number, address?: string): Promise<Socket> {
+  const socket = createSocket({ type: family, reuseAddr: true, ipv6Only: family === 'udp6' })
+  try {
+    await once(socket.bind(port, address), 'listening')
+    socket.setMulticastTTL(255)
+    return socket
+  } catch (error) {
+    socket.close()
+    throw error
+  }
+}
+
+/** It also fails if the socket is a member already. */
+function tryToJoin(socket: Socket, group: string, local: string): 'joined' | 'full' | 'failed' {
+  try {
+    socket.addMembership(group, local)
+    return 'joined'
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'ENOBUFS' ? 'full' : 'failed'
+  }
+}
