@@ -1,5 +1,5 @@
 /** Reads the addresses that people write into multiaddresses, and chooses where a node listens. */
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
@@ -8,18 +8,24 @@ import { resolveName } from './resolver.ts'
 
 /** The port of a node whose user chose none. */
 const defaultPort = 4001
+const addressMaxLength = 400
+/** A data directory gets one of these ports. Linux uses none of them for outgoing connections. */
+const directoryPorts = { first: 24_000, count: 8000 }
 
 /** Reads an address to listen on. The port can be missing. */
-export const parseListen = (text: string): string =>
-  isIP(text) > 0 ? parsePeer(text) : parseAddress(text)
+export function parseListen(text: string): string {
+  return isIP(text) > 0 ? parsePeer(text) : parseAddress(text)
+}
 
 /**
  * Reads the address of another node. Its port can be missing: `pbx2.example.com`, `10.0.0.7` or
  * `fd00::7`.
  */
 export function parsePeer(text: string): string {
-  const isHost = isIP(text) > 0 || /^(?!\d+$)[\w.-]+$/.test(text)
-  return parseAddress(isHost ? `${isIP(text) === 6 ? `[${text}]` : text}:${defaultPort}` : text)
+  if (isIP(text) === 6) return parseAddress(`[${text}]:${defaultPort}`)
+
+  const lacksPort = /^(?!\d+$)[\w.-]+$/.test(text)
+  return parseAddress(lacksPort ? `${text}:${defaultPort}` : text)
 }
 
 /**
@@ -27,35 +33,41 @@ export function parsePeer(text: string): string {
  * the multiaddress. A peer ID at its end is dropped, because nodes have a new one after each start.
  */
 export function parseAddress(text: string): string {
-  const [, ip6, name = '', port] = /^(?:\[([^\]]+)\]|([^:[\]/\s]+)):(\d{1,5})$/.exec(text) ?? []
-  const host = ip6 ?? name
-  const kind = isIP(host) === 6 ? 'ip6' : isIP(host) === 4 ? 'ip4' : 'dns4'
+  const address = fromHostAndPort(text) ?? text
+  if (text.length <= addressMaxLength && isTcp(address)) return address.replace(/\/p2p\/[^/]+$/, '')
+
+  throw invalid(
+    `"${text.slice(0, 60)}" is not an address: write 10.0.0.7:4001, pbx2.example.com:4001, [fd00::7]:4001 or /ip4/10.0.0.7/tcp/4001`,
+  )
+}
+
+function fromHostAndPort(text: string): string | undefined {
+  const [, ip6, host = '', port] = /^(?:\[([^\]]+)\]|([^:[\]/\s]+)):(\d{1,5})$/.exec(text) ?? []
+  if (port === undefined) return undefined
+
+  const tcp = `tcp/${Number(port)}`
+  if (ip6 !== undefined) return isIP(ip6) === 6 ? `/ip6/${ip6}/${tcp}` : undefined
+  return `/${isIP(host) === 4 ? 'ip4' : 'dns4'}/${host}/${tcp}`
+}
+
+function isTcp(address: string): boolean {
   try {
-    const address = port === undefined ? text : `/${kind}/${host}/tcp/${Number(port)}`
-    if (text.length > 400 || (ip6 !== undefined && kind !== 'ip6'))
-      throw new Error('not an address')
-    const [, , , transport, number] = multiaddr(address).toString().split('/')
-    if (transport !== 'tcp' || Number(number) > 65_535) throw new Error('not a TCP address')
-    return address.replace(/\/p2p\/[^/]+$/, '')
+    const [, , , transport, port] = multiaddr(address).toString().split('/')
+    return transport === 'tcp' && Number(port) <= 65_535
   } catch {
-    throw invalid(
-      `"${text.slice(0, 60)}" is not an address: write 10.0.0.7:4001, pbx2.example.com:4001, [fd00::7]:4001 or /ip4/10.0.0.7/tcp/4001`,
-    )
+    return false
   }
 }
 
 /** A multiaddress as people write it. */
 export function peerText(address: string): string {
   const [, kind, host, , port] = address.split('/')
-  return kind === 'ip6'
-    ? `[${host}]:${port}`
-    : kind === 'ip4' || kind === 'dns4'
-      ? `${host}:${port}`
-      : address
+  if (kind === 'ip6') return `[${host}]:${port}`
+  return kind === 'ip4' || kind === 'dns4' ? `${host}:${port}` : address
 }
 
 /** The IP address or the name in a multiaddress. */
-export const hostOf = (address: string): string => address.split('/')[2]!
+export const hostOf = (address: string): string => address.split('/')[2] ?? ''
 
 export const portOf = (address: string): number => Number(address.split('/')[4])
 
@@ -66,16 +78,15 @@ export async function lookUp(address: string, signal: AbortSignal): Promise<stri
   const [, kind, name = '', ...rest] = address.split('/')
   const all = await resolveName(name, signal)
   const preferred = all.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
-  return (preferred.length > 0 ? preferred : all).map(
-    (host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`,
-  )
+  const hosts = preferred.length > 0 ? preferred : all
+  return hosts.map((host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`)
 }
 
 export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)
 
 /**
  * The addresses without peer IDs. The loopback addresses of another host are those of this one, so
- * they count only if there are no others.
+ * they are kept only if there are no others.
  */
 export function reachable(addresses: readonly { toString(): string }[]): string[] {
   const all = addresses.map((address) => address.toString().replace(/\/p2p\/.*/, ''))
@@ -102,22 +113,29 @@ interface ListenOptions {
 /**
  * Where a node listens. Later choices are for the case that another program has a port of the
  * earlier ones. Port 0 becomes a port that belongs to the data directory, so that other nodes find
- * this one again after a restart. Linux uses none of these ports for outgoing connections.
+ * this one again after a restart.
  */
-export function listenChoices({
-  listen,
-  dataDirectory,
-  hasSecondPort = false,
-}: ListenOptions): string[][] {
-  const keptPort =
-    dataDirectory &&
-    24_000 + (createHash('sha256').update(resolve(dataDirectory)).digest().readUInt32LE() % 8000)
-  const everywhere = (...ports: readonly number[]): string[] =>
-    ports.flatMap((port) => [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`])
-  if (!keptPort) return listen.length > 0 ? [[...listen]] : [everywhere(defaultPort), everywhere(0)]
-  if (listen.length > 0)
-    return [listen.map((address) => address.replace(/\/tcp\/0$/, `/tcp/${keptPort}`)), [...listen]]
-  const onePort = [everywhere(defaultPort), everywhere(keptPort), everywhere(0)]
+export function listenChoices({ listen, dataDirectory, hasSecondPort }: ListenOptions): string[][] {
+  if (!dataDirectory) {
+    return listen.length > 0 ? [[...listen]] : [everywhere(defaultPort), everywhere(0)]
+  }
+
+  const ownPort = portOfDirectory(dataDirectory)
+  if (listen.length > 0) {
+    const withOwnPort = listen.map((address) => address.replace(/\/tcp\/0$/, `/tcp/${ownPort}`))
+    return [withOwnPort, [...listen]]
+  }
+
+  const choices = [everywhere(defaultPort), everywhere(ownPort), everywhere(0)]
   // Release 0.2 had only the port of the directory, and firewalls may let only that one through.
-  return hasSecondPort ? [everywhere(defaultPort, keptPort), ...onePort] : onePort
+  return hasSecondPort === true ? [everywhere(defaultPort, ownPort), ...choices] : choices
+}
+
+function portOfDirectory(directory: string): number {
+  const digest = hash('sha256', resolve(directory), 'buffer')
+  return directoryPorts.first + (digest.readUInt32LE() % directoryPorts.count)
+}
+
+function everywhere(...ports: readonly number[]): string[] {
+  return ports.flatMap((port) => [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`])
 }

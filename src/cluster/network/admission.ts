@@ -6,19 +6,29 @@ import type { Clock, Log } from '../environment.ts'
 import { hostOf } from './address.ts'
 import { resolveName } from './resolver.ts'
 
-/** Strangers must not make this node ask a name server more often. */
-const lookupMs = 5000
-/** Each refused host is logged once in this time, up to a number of hosts. */
-const logged = { everyMs: 3_600_000, hostsMax: 100 }
+/** The result of a lookup is reused for this time, so that refused hosts cannot flood the DNS. */
+const lookupReuseMs = 5000
+/** A refused host is logged once in this time. */
+const logPeriodMs = 3_600_000
+const loggedHostsMax = 100
 
 const familyOf = (host: string): 'ipv4' | 'ipv6' => (isIP(host) === 6 ? 'ipv6' : 'ipv4')
 
 /** Loopback, link-local and private networks. VPNs use 100.64/10 and fc00::/7. */
+const privateRanges = [
+  '127.0.0.0/8',
+  '169.254.0.0/16',
+  '10.0.0.0/8',
+  '172.16.0.0/12',
+  '192.168.0.0/16',
+  '100.64.0.0/10',
+  '::1/128',
+  'fe80::/10',
+  'fc00::/7',
+]
 const privateNetworks = new BlockList()
-for (const network of '127.0.0.0/8 169.254.0.0/16 10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 ::1/128 fe80::/10 fc00::/7'.split(
-  ' ',
-)) {
-  const [base = '', bits] = network.split('/')
+for (const range of privateRanges) {
+  const [base = '', bits] = range.split('/')
   privateNetworks.addSubnet(base, Number(bits), familyOf(base))
 }
 
@@ -29,13 +39,14 @@ export const isPrivate = (address: string): boolean =>
 export class Admission {
   readonly #refused = new Set<string>()
   #refusedSince = Number.NEGATIVE_INFINITY
-  /** The last lookup of the names among the known addresses, and when it ended. */
-  #named = { hosts: Promise.resolve<string[]>([]), at: Number.NEGATIVE_INFINITY }
+  /** The last lookup of the names among the known addresses. */
+  #lookup = Promise.resolve<string[]>([])
+  /** Infinite while the lookup runs. */
+  #lookupExpiresAt = Number.NEGATIVE_INFINITY
 
   constructor(
     /**
-     * The multiaddresses of the peers that the user named, of members, and of servers that
-     * discovery heard.
+     * The multiaddresses of configured peers, of members, and of discovered servers.
      */
     readonly known: () => readonly string[],
     readonly clock: Clock,
@@ -47,36 +58,39 @@ export class Admission {
   /** Whether the host at this multiaddress may begin a handshake. */
   async admits(address: string): Promise<boolean> {
     if (isPrivate(address)) return true
-    const [host, known] = [hostOf(address), this.known().map(hostOf)]
-    if (
-      includes(known, host) ||
-      includes(await this.#lookUp(known.filter((each) => isIP(each) === 0)), host)
-    )
-      return true
+
+    const host = hostOf(address)
+    const knownHosts = this.known().map(hostOf)
+    if (includes(knownHosts, host)) return true
+
+    if (this.clock.now() >= this.#lookupExpiresAt) {
+      this.#lookup = this.#lookUp(knownHosts.filter((each) => isIP(each) === 0))
+    }
+    if (includes(await this.#lookup, host)) return true
+
     this.#logRefusal(host)
     return false
   }
 
-  #lookUp(names: readonly string[]): Promise<string[]> {
-    if (this.clock.now() >= this.#named.at + lookupMs) {
-      const found = Promise.all(
-        [...new Set(names)].map((name) => resolveName(name, this.signal).catch(() => [])),
-      )
-      const hosts = found
-        .then((all) => all.flat())
-        .finally(() => (this.#named.at = this.clock.now()))
-      this.#named = { hosts, at: Number.POSITIVE_INFINITY }
-    }
-    return this.#named.hosts
+  async #lookUp(names: readonly string[]): Promise<string[]> {
+    this.#lookupExpiresAt = Number.POSITIVE_INFINITY
+    const lookups = [...new Set(names)].map((name) =>
+      resolveName(name, this.signal).catch(() => []),
+    )
+    const hosts = await Promise.all(lookups)
+
+    this.#lookupExpiresAt = this.clock.now() + lookupReuseMs
+    return hosts.flat()
   }
 
   #logRefusal(host: string): void {
     const now = this.clock.now()
-    if (now >= this.#refusedSince + logged.everyMs) {
+    if (now >= this.#refusedSince + logPeriodMs) {
       this.#refused.clear()
       this.#refusedSince = now
     }
-    if (this.#refused.has(host) || this.#refused.size >= logged.hostsMax) return
+    if (this.#refused.has(host) || this.#refused.size >= loggedHostsMax) return
+
     this.#refused.add(host)
     this.log.warn(
       `${host} was refused: without a cluster key, only servers of private and local networks and named peers are let in. ` +

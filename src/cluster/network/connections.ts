@@ -88,8 +88,8 @@ export class Connections {
   }
 
   /**
-   * Trap: gossipsub opens one stream per peer, on the first connection, and no new one while any
-   * connection is left. So all connections of a peer close together with the first one. But two
+   * Trap: gossipsub opens one stream per peer, on the first connection, and does not move it when
+   * that connection closes. So all connections of a peer close together with the first one. But two
    * handshakes can finish in either order, and TCP closes the unused connection after two minutes.
    */
   #closeUnusable(closed: Connection): void {

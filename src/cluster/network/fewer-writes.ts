@@ -10,7 +10,7 @@ const header = { bytes: 12, typeAt: 1, flagsAt: 2, streamAt: 4, lengthAt: 8 }
 const frameTypes = { windowUpdate: 1, goAway: 3 }
 /** A window update is sent for this many bytes, far fewer than the window of 256 KiB. */
 const unreportedMaxBytes = 32 * 1024
-/** All updates are sent when this many streams have one, since most of these streams have closed. */
+/** All updates are sent when this many streams have one, since most of those have closed. */
 const unreportedStreamsMax = 16
 /** Frames are written at once when they add up to this size. */
 const heldMaxBytes = 16 * 1024

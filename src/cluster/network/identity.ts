@@ -20,9 +20,8 @@ export interface Identity {
   verify(peerId: string, data: Uint8Array, signature: Uint8Array): boolean
 }
 
+/** The cache needs a bound: each restart brings a new key, and a message can carry any. */
 const publicKeysMax = 1000
-
-const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64url')
 
 /**
  * Signs with node:crypto, which takes a fraction of the time of libp2p's own functions and gives
@@ -32,28 +31,28 @@ export function createIdentity(): Identity {
   const { privateKey } = generateKeyPairSync('ed25519')
   const { d = '', x = '' } = privateKey.export({ format: 'jwk' })
   const key = Buffer.concat([Buffer.from(d, 'base64url'), Buffer.from(x, 'base64url')])
+
   // Creating a key object takes longer than verifying a signature.
   const publicKeys = new Map<string, KeyObject>()
   const publicKeyOf = (peerId: string): KeyObject => {
-    let found = publicKeys.get(peerId)
-    if (found === undefined) {
-      const raw = peerIdFromString(peerId).publicKey?.raw ?? new Uint8Array()
-      // Each restart of a node brings a new one, and a message can name any.
-      if (publicKeys.size >= publicKeysMax) publicKeys.clear()
-      found = createPublicKey({
-        key: { kty: 'OKP', crv: 'Ed25519', x: base64(raw) },
-        format: 'jwk',
-      })
-      publicKeys.set(peerId, found)
-    }
-    return found
+    const publicKey = publicKeys.get(peerId) ?? publicKeyIn(peerId)
+    if (publicKeys.size >= publicKeysMax) publicKeys.clear()
+    publicKeys.set(peerId, publicKey)
+    return publicKey
   }
+
   return {
     peerId: peerIdFromPublicKey(publicKeyFromRaw(key.subarray(32))).toString(),
     key,
     sign: (data) => sign(null, data, privateKey),
     verify: (peerId, data, signature) => verify(null, data, publicKeyOf(peerId), signature),
   }
+}
+
+function publicKeyIn(peerId: string): KeyObject {
+  const raw = peerIdFromString(peerId).publicKey?.raw ?? new Uint8Array()
+  const x = Buffer.from(raw).toString('base64url')
+  return createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' })
 }
 
 /**

@@ -171,7 +171,7 @@ export class MdnsSupplement {
     const packet = decodePacket(data)
     if (packet === undefined) return
 
-    // Linux also delivers the packets of other interfaces, if a program such as Avahi listens there.
+    // Linux also delivers the packets of other interfaces, if Avahi or the like listens there.
     if (isCardChosen && !this.#cards.some((card) => isOnNetworkOf(card, sender))) return
 
     const { peer, addresses, cluster } = packet

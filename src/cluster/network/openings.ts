@@ -6,46 +6,54 @@ import type { MultiaddrConnection } from '@libp2p/interface'
 import { hostOf } from './address.ts'
 
 interface Opening {
-  /** Known after the handshake. */
+  readonly socket: MultiaddrConnection
+  /** The peer is known after the handshake. */
   peer?: string
+  /** When the last bytes arrived. */
   dataAt: number
 }
 
 export class Openings {
-  readonly #sockets = new Map<MultiaddrConnection, Opening>()
+  readonly #openings = new Map<MultiaddrConnection, Opening>()
 
-  /** A socket can be added again when its peer is known. */
-  add(socket: MultiaddrConnection, peer?: string): void {
-    const known = this.#sockets.get(socket)
-    const opening = Object.assign(known ?? { dataAt: performance.now() }, { peer })
-    if (known !== undefined || socket.status !== 'open') return
-    this.#sockets.set(socket, opening)
-    socket.addEventListener('close', () => this.#sockets.delete(socket))
-    socket.addEventListener('message', () => (opening.dataAt = performance.now()))
+  add(socket: MultiaddrConnection): void {
+    if (this.#openings.has(socket) || socket.status !== 'open') return
+
+    const opening = { socket, dataAt: performance.now() }
+    this.#openings.set(socket, opening)
+    socket.addEventListener('close', () => this.#openings.delete(socket))
+    socket.addEventListener('message', () => {
+      opening.dataAt = performance.now()
+    })
   }
 
-  /** The messages of this peer arrive now. */
+  /** Call it when the handshake has shown the peer of a socket. */
+  identify(socket: MultiaddrConnection, peer: string): void {
+    this.add(socket)
+    const opening = this.#openings.get(socket)
+    if (opening !== undefined) opening.peer = peer
+  }
+
+  /** Call it when the messages of this peer arrive. */
   end(peer: string): void {
-    for (const [socket, opening] of this.#sockets)
-      if (opening.peer === peer) this.#sockets.delete(socket)
+    for (const [socket, opening] of this.#openings) {
+      if (opening.peer === peer) this.#openings.delete(socket)
+    }
   }
 
-  /**
-   * Whether the host of this address has opened one, on which bytes have arrived within this time.
-   */
+  /** Whether the host of this address has dialled, and has sent bytes within this time. */
   isArriving(address: string, withinMs: number): boolean {
-    return this.#progressing(withinMs).some(
-      ([{ direction, remoteAddr }]) =>
-        direction === 'inbound' && hostOf(remoteAddr.toString()) === hostOf(address),
-    )
+    const isFromHost = ({ socket }: Opening): boolean =>
+      socket.direction === 'inbound' && hostOf(socket.remoteAddr.toString()) === hostOf(address)
+    return this.#activeWithin(withinMs).some(isFromHost)
   }
 
-  /** Whether bytes have arrived from a peer within this time. */
+  /** Whether a peer has sent bytes within this time. */
   isProgressing(peer: string, withinMs: number): boolean {
-    return this.#progressing(withinMs).some(([, opening]) => opening.peer === peer)
+    return this.#activeWithin(withinMs).some((opening) => opening.peer === peer)
   }
 
-  #progressing(withinMs: number): [MultiaddrConnection, Opening][] {
-    return [...this.#sockets].filter(([, { dataAt }]) => performance.now() - dataAt < withinMs)
+  #activeWithin(ms: number): Opening[] {
+    return [...this.#openings.values()].filter(({ dataAt }) => performance.now() - dataAt < ms)
   }
 }

@@ -7,12 +7,12 @@ import { limits } from './limits.ts'
 
 /** The pings to one peer. */
 export class Pings {
-  /** Of the last ack. */
+  /** The round-trip time of the last ping. */
   roundTripMs: number | undefined
-  /** A new stream takes as long as twenty pings. */
+  /** The stream is kept, since opening one takes as long as twenty pings. */
   #stream: Promise<Stream | undefined> | undefined
   /** Pings without an ack, the oldest first. */
-  readonly #sent: { readonly at: number; readonly acked: () => void }[] = []
+  readonly #sent: { readonly at: number; readonly resolve: () => void }[] = []
 
   constructor(
     readonly connection: Connection,
@@ -22,39 +22,46 @@ export class Pings {
 
   /** Resolves with the ack, or when the ping cannot be sent. */
   async send(): Promise<void> {
-    const stream = await (this.#stream ??= this.#open())
-    if (stream === undefined) return void (this.#stream = undefined)
-    await new Promise<void>((acked) => {
-      this.#sent.push({ at: performance.now(), acked })
+    this.#stream ??= this.#open()
+    const stream = await this.#stream
+    if (stream === undefined) {
+      this.#stream = undefined
+      return
+    }
+
+    const ack = new Promise<void>((resolve) => {
+      this.#sent.push({ at: performance.now(), resolve })
       stream.send(new Uint8Array(1))
-    }).catch(() => {}) // It fails while the connection ends.
+    })
+    // Sending fails while the connection closes.
+    await ack.catch(() => {})
   }
 
   async #open(): Promise<Stream | undefined> {
     const openedAt = performance.now()
     try {
-      const stream = await this.connection.newStream(this.protocol, {
-        signal: AbortSignal.timeout(limits.stepMs),
-      })
+      const signal = AbortSignal.timeout(limits.stepMs)
+      const stream = await this.connection.newStream(this.protocol, { signal })
+
       stream.addEventListener('message', ({ data }) => {
-        for (const { at, acked } of this.#sent.splice(0, data.byteLength)) {
-          this.#ack(at)
-          acked()
+        for (const { at, resolve } of this.#sent.splice(0, data.byteLength)) {
+          this.#recordAck(at)
+          resolve()
         }
       })
       stream.addEventListener('close', () => {
         this.#stream = undefined
-        for (const { acked } of this.#sent.splice(0)) acked()
+        for (const { resolve } of this.#sent.splice(0)) resolve()
       })
       return stream
     } catch (error) {
       // Release 0.2 lacks this protocol. Its refusal counts as an ack.
-      if ((error as Error).name === 'UnsupportedProtocolError') this.#ack(openedAt)
+      if ((error as Error).name === 'UnsupportedProtocolError') this.#recordAck(openedAt)
       return undefined
     }
   }
 
-  #ack(sentAt: number): void {
+  #recordAck(sentAt: number): void {
     this.roundTripMs = performance.now() - sentAt
     this.onAck(this.roundTripMs)
   }
@@ -67,7 +74,7 @@ export function ackPings(stream: Stream, onPing: () => void): void {
     try {
       stream.send(data)
     } catch {
-      // The connection is about to end.
+      // The connection is about to close.
     }
   })
 }

@@ -4,6 +4,7 @@
  */
 import { connect } from 'node:net'
 import { onAbort } from '../environment.ts'
+import { hostOf, portOf } from './address.ts'
 
 export type PortAnswer = 'refused' | 'unreachable' | 'closed' | 'open'
 
@@ -17,28 +18,27 @@ export function probePort(
   holdMs: number,
   signal: AbortSignal,
 ): Promise<PortAnswer> {
-  const [, , host, , port] = address.split('/')
   return new Promise((resolve) => {
-    const socket = connect({ host: host!, port: Number(port), timeout: responseMs })
-    const ended = new AbortController()
+    const socket = connect({ host: hostOf(address), port: portOf(address), timeout: responseMs })
+    const settled = new AbortController()
     let isAccepted = false
-    const end = (answer: PortAnswer): void => {
+
+    const settle = (answer: PortAnswer): void => {
       resolve(answer)
-      ended.abort()
+      settled.abort()
       socket.destroy()
     }
+
     socket.resume()
     socket.on('connect', () => {
       isAccepted = true
       socket.setTimeout(Math.max(1, holdMs))
     })
-    socket.on('timeout', () => end(isAccepted ? 'open' : 'unreachable'))
-    socket.on(
-      'error',
-      ({ code }: NodeJS.ErrnoException) =>
-        isAccepted || end(code === 'ECONNREFUSED' ? 'refused' : 'unreachable'),
-    )
-    socket.on('close', () => end('closed'))
-    onAbort(signal, ended.signal, () => end('unreachable'))
+    socket.on('timeout', () => settle(isAccepted ? 'open' : 'unreachable'))
+    socket.on('error', ({ code }: NodeJS.ErrnoException) => {
+      if (!isAccepted) settle(code === 'ECONNREFUSED' ? 'refused' : 'unreachable')
+    })
+    socket.on('close', () => settle('closed'))
+    onAbort(signal, settled.signal, () => settle('unreachable'))
   })
 }
