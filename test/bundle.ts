@@ -89,9 +89,11 @@ export async function bundle(source: string): Promise<string> {
   return isCurrent(outfile, 'src', 'test') ? outfile : buildForNode(join(root, source), outfile)
 }
 
-/** Builds a program with sources that these plugins change. The next call replaces the file. */
-export const bundleVariant = (source: string, plugins: Plugin[]): Promise<string> =>
-  buildForNode(join(root, source), join(cache, 'lampfield-variant.mjs'), plugins)
+/** Builds a program with sources that these plugins change. The next build replaces the file. */
+export function bundleVariant(source: string, plugins: Plugin[]): Promise<string> {
+  const outfile = join(cache, `lampfield-variant-${source.replaceAll('/', '-')}.mjs`)
+  return buildForNode(join(root, source), outfile, plugins)
+}
 
 /**
  * Builds the Debian package. Returns the name of the file, which is in the directory of this

@@ -119,6 +119,19 @@ describe('no error escapes', () => {
     expect(await server.run(hasJoined, 1)).toBe(true)
   })
 
+  test('when other programs have the ports of both discovery and the node', async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    const server = await Server.start(t, { host, mdns: true })
+    await server.run(async ({ node }) => {
+      await node.stop()
+      const { once: onceIn } = process.getBuiltinModule('events')
+      await onceIn(process.getBuiltinModule('dgram').createSocket('udp4').bind(5353), 'listening')
+      await onceIn(process.getBuiltinModule('net').createServer().listen(4001), 'listening')
+      await node.start()
+    })
+    expect(await server.run(hasJoined, 1)).toBe(true)
+  })
+
   /**
    * System calls, their error, and the open files for which they fail. Node.js itself cannot live
    * without reading and writing.
@@ -257,7 +270,7 @@ describe('nothing outlives the stop', () => {
     expect(await server.run(leftovers)).toEqual([])
   })
 
-  test('of a node that waits for answers to its first query', async (t) => {
+  test('of a node that has just sent its first query', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
     const server = await Server.start(t, { host, mdns: true })
     expect(await server.run(leftovers)).toEqual([])
@@ -307,6 +320,66 @@ test('a peer is found by a name that needs the search domain', async (t) => {
   })
   const server = await Server.start(t, { host: here, peers: ['pbx2'] })
   await expect.poll(() => server.run(hasJoined, 2)).toBe(true)
+})
+
+describe('a peer is found by its name without getent', () => {
+  async function findByName(t: TestContext, server: Server, there: string): Promise<void> {
+    await Server.start(t, { host: there })
+    await server.run(({ node }) => node.usePeers(['other.example']))
+    await expect.poll(() => server.run(hasJoined, 2), { timeout: 20_000 }).toBe(true)
+  }
+
+  test('under the permission model of Node.js', async (t) => {
+    const [here, there] = new Lan(t, 2).hosts as [string, string]
+    giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
+    const flags = process.allowedNodeEnvironmentFlags
+    const nodeFlags = [
+      flags.has('--permission') ? '--permission' : '--experimental-permission',
+      ...(flags.has('--allow-net') ? ['--allow-net'] : []),
+      `--allow-fs-read=${root}/*`,
+      '--no-warnings',
+    ]
+    await findByName(t, await Server.start(t, { host: here, nodeFlags }), there)
+  })
+
+  test('if getent does not know ahosts', async (t) => {
+    const [here, there] = new Lan(t, 2).hosts as [string, string]
+    giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
+    const getent = join(directory, 'getent')
+    writeFileSync(getent, '#!/bin/sh\necho "Unknown database: $1" >&2\nexit 1\n', { mode: 0o755 })
+
+    // "ip netns exec" has given the server a mount namespace of its own.
+    const server = await Server.start(t, { host: here })
+    const pid = await server.run(() => process.pid)
+    const mount = ['mount', '--bind', getent, '/usr/bin/getent']
+    execFileSync('nsenter', [`--target=${pid}`, '--mount', ...mount])
+    await findByName(t, server, there)
+  })
+})
+
+test('the lookups of 200 peer names start one process in a turn of the event loop', async (t) => {
+  const [host] = new Lan(t, 1).hosts as [string]
+  const names = Array.from({ length: 200 }, (_, index) => `pbx${index}.example`)
+  giveFiles(t, host, { hosts: names.map((name) => `10.77.0.1 ${name}\n`).join('') })
+  const server = await Server.start(t, { host })
+
+  const mostInTurn = await server.run(async ({ node }, peers) => {
+    const { setImmediate: nextTurn } = process.getBuiltinModule('timers/promises')
+    let started = 0
+    process.getBuiltinModule('diagnostics_channel').subscribe('child_process', () => {
+      started += 1
+    })
+
+    node.usePeers(peers)
+    let most = 0
+    for (let before = 0; before < peers.length;) {
+      await nextTurn()
+      most = Math.max(most, started - before)
+      before = started
+    }
+    return most
+  }, names)
+  expect(mostInTurn).toBe(1)
 })
 
 test('a server whose cable is pulled says so, among the causes that look alike', async (t) => {

@@ -29,6 +29,20 @@ const networks: Readonly<
       ip(`-n ${host} route add default via 192.168.7.1 dev wan`)
     },
   },
+  'on the last of 25 networks, without IPv6': {
+    prepare(host) {
+      ip(`netns exec ${host} sysctl -qw net.ipv6.conf.all.disable_ipv6=1`)
+      for (let number = 1; number < 25; number += 1) {
+        ip(`-n ${host} link add docker${number} up type veth peer name container${number}`)
+        ip(`-n ${host} link set container${number} up`)
+        ip(`-n ${host} address add 172.17.${number}.1/24 dev docker${number}`)
+      }
+      // Interfaces are listed in the order of their creation.
+      ip(`-n ${host} address flush dev eth0`)
+      ip(`-n ${host} link add office up link eth0 type macvlan`)
+      ip(`-n ${host} address add 10.77.0.${host.at(-1)}/24 dev office`)
+    },
+  },
   'with public IPv4 addresses': { addressOf: (number) => `198.18.5.${number}/24` },
   'with global IPv6 addresses': { addressOf: (number) => `2a01:4f8:1::${number}/64` },
   'with private IPv6 addresses': { addressOf: (number) => `fd77::${number}/64` },

@@ -22,10 +22,11 @@ export class Server {
   readonly #calls = new Map<number, Call>()
   #lastId = 0
 
-  private constructor(test: TestContext, { host, ...options }: ServerOptions) {
+  private constructor(test: TestContext, { host, nodeFlags = [], ...options }: ServerOptions) {
     const command = [
       ...(host === undefined ? [] : ['ip', 'netns', 'exec', host]),
       process.execPath,
+      ...nodeFlags,
       program,
     ]
     this.#process = spawn(command[0]!, command.slice(1), {
@@ -129,4 +130,6 @@ export async function expectWithin(
 export interface ServerOptions extends NodeOptions {
   /** From `Lan`. Default: this machine, on loopback. */
   readonly host?: string
+  /** The options of Node.js. */
+  readonly nodeFlags?: readonly string[]
 }

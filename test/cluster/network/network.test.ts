@@ -4,11 +4,20 @@
  */
 import { once } from 'node:events'
 import { connect as connectTo, createServer, type AddressInfo, type Socket } from 'node:net'
-import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { noise } from '@chainsafe/libp2p-noise'
+import { yamux } from '@chainsafe/libp2p-yamux'
+import { identify } from '@libp2p/identify'
+import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
+import { tcp } from '@libp2p/tcp'
+import { multiaddr } from '@multiformats/multiaddr'
+import { createLibp2p } from 'libp2p'
+import { afterEach, beforeEach, describe, expect, it, vi, type TestContext } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
+import { hostOf, portOf } from '../../../src/cluster/network/address.ts'
+import { decorate } from '../../../src/cluster/network/decorate.ts'
 import { createIdentity } from '../../../src/cluster/network/identity.ts'
 import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
-import type { Network } from '../../../src/cluster/network/network.ts'
+import type { Network, NetworkHandlers } from '../../../src/cluster/network/network.ts'
 import { seededRandom, VirtualClock } from '../../../src/testing/virtual-clock.ts'
 import { VirtualLan } from '../../../src/testing/virtual-lan.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
@@ -83,7 +92,7 @@ class Station {
 
   constructor(readonly network: Network) {}
 
-  start(): Promise<void> {
+  start(handlers: Partial<NetworkHandlers> = {}): Promise<void> {
     return this.network.start(this.identity, {
       onMessage: (data, neighbour) => {
         const text = Buffer.from(data).toString()
@@ -106,6 +115,7 @@ class Station {
         this.greetings.push({ peer, isAnswer })
         if (isAnswer) this.roundTripsMs.push(roundTripMs!)
       },
+      ...handlers,
     })
   }
 
@@ -327,4 +337,94 @@ it('libp2p says that a host is connecting, until its connection carries messages
   const isStillArriving = isArriving()
   later.mockRestore()
   expect(isStillArriving).toBe(false)
+})
+
+describe('libp2p lets no peer hold up the others', () => {
+  async function startStation(t: TestContext, handlers?: Partial<NetworkHandlers>) {
+    const station = new Station(loopback().network(''))
+    await station.start(handlers)
+    t.onTestFinished(() => station.network.stop())
+    return station
+  }
+
+  /** Resolves when the link of a peer has failed, as it accepts the stream of gossipsub. */
+  async function connectAndFail(t: TestContext, address: string): Promise<void> {
+    const failed = new AbortController()
+    const muxer = yamux()()
+    const failingMuxer: StreamMuxerFactory = {
+      protocol: muxer.protocol,
+      createStreamMuxer(connection) {
+        const send: MessageStream['send'] = (data) => {
+          if (Buffer.from(data.subarray()).includes('/meshsub/1.1.0\n')) failed.abort()
+          return failed.signal.aborted || connection.send(data)
+        }
+        return muxer.createStreamMuxer(decorate(connection, { send }))
+      },
+    }
+
+    const peer = await createLibp2p({
+      transports: [tcp()],
+      connectionEncrypters: [noise()],
+      streamMuxers: [() => failingMuxer],
+      services: { identify: identify() },
+    })
+    t.onTestFinished(() => peer.stop())
+    await peer.handle('/meshsub/1.1.0', () => {})
+    await Promise.all([once(failed.signal, 'abort'), peer.dial(multiaddr(address))])
+  }
+
+  it('delivers to a new peer while another does not answer the opening of its stream', async (t) => {
+    const office = await startStation(t)
+    const healthy = await startStation(t)
+    await connectAndFail(t, office.network.addresses()[0]!)
+
+    await healthy.network.dial(office.network.addresses())
+    const isDelivered = (): boolean => {
+      office.publish(`lamp ${performance.now()}`)
+      return healthy.heard('lamp')
+    }
+    // The wait is shorter than any timeout that would end the failed opening.
+    await expect.poll(isDelivered, { timeout: 15_000 }).toBe(true)
+  })
+
+  it('accepts a peer while 199 others are in their handshake', async (t) => {
+    const office = await startStation(t)
+    const branch = await startStation(t)
+    const address = office.network.addresses()[0]!
+    for (let count = 0; count < 199; count += 1) {
+      const slow = connectTo(portOf(address), hostOf(address)).on('error', () => {})
+      t.onTestFinished(() => void slow.destroy())
+      await once(slow, 'connect')
+    }
+
+    expect(await branch.network.dial([address])).toBe(office.peer)
+  })
+
+  it('makes the parts of a response at the pace of a slow reader, until it stops reading', async (t) => {
+    const response = { partCount: 0, isClosed: false }
+    const office = await startStation(t, {
+      *onRequest() {
+        try {
+          while (response.partCount < 50) {
+            response.partCount += 1
+            yield new Uint8Array(200_000)
+          }
+        } finally {
+          response.isClosed = true
+        }
+      },
+    })
+    const branch = await startStation(t)
+    await branch.network.dial([await overLine(office.network.addresses()[0]!)])
+
+    const parts = branch.network.request(office.peer, Buffer.from('all'))[Symbol.asyncIterator]()
+    await parts.next()
+    await parts.next()
+    // Two parts have arrived, and the window of 256 KiB ends in the fourth.
+    expect(response.partCount).toBeLessThanOrEqual(4)
+
+    await parts.return?.()
+    await expect.poll(() => response.isClosed).toBe(true)
+    expect(response.partCount).toBeLessThan(10)
+  })
 })
