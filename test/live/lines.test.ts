@@ -257,7 +257,8 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
   })
 
   test('the alarm also comes when the handshake succeeds, and the first packet after it is too large', async (t) => {
-    const { host, lines } = await connect(t, { mtu: 700 })
+    // The handshake fits into 300 bytes, and the response of identify needs more than 650.
+    const { host, lines } = await connect(t, { mtu: 576 })
     await start(t, host, 'office')
     const branch = await start(t, lines[0]!.host, 'branch')
     await branch.until(({ node }) => node.hasJoined())
