@@ -13,7 +13,6 @@ import { multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
 import { afterEach, beforeEach, describe, expect, it, vi, type TestContext } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
-import { hostOf, portOf } from '../../../src/cluster/network/address.ts'
 import { decorate } from '../../../src/cluster/network/decorate.ts'
 import { createIdentity } from '../../../src/cluster/network/identity.ts'
 import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
@@ -366,6 +365,7 @@ describe('libp2p lets no peer hold up the others', () => {
       transports: [tcp()],
       connectionEncrypters: [noise()],
       streamMuxers: [() => failingMuxer],
+      connectionMonitor: { enabled: false },
       services: { identify: identify() },
     })
     t.onTestFinished(() => peer.stop())
@@ -392,7 +392,7 @@ describe('libp2p lets no peer hold up the others', () => {
     const branch = await startStation(t)
     const address = office.network.addresses()[0]!
     for (let count = 0; count < 199; count += 1) {
-      const slow = connectTo(portOf(address), hostOf(address)).on('error', () => {})
+      const slow = connectTo(Number(address.split('/')[4]), '127.0.0.1').on('error', () => {})
       t.onTestFinished(() => void slow.destroy())
       await once(slow, 'connect')
     }
