@@ -66,8 +66,6 @@ export class Mdns implements Startable {
     socket.on('packet', (packet: Packet, { address }: RemoteInfo) => {
       this.#current = { packet, sender: address }
     })
-    // Trap: the library stops listening for errors before a failed bind has been reported.
-    socket.on('error', () => {})
 
     // Trap: multicast-dns 7.2.5 lists the interfaces in a timer, which throws while no file
     // descriptor is free. It reads `update` when its socket is bound, which is after this turn.

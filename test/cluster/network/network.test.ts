@@ -400,14 +400,14 @@ describe('libp2p lets no peer hold up the others', () => {
     expect(await branch.network.dial([address])).toBe(office.peer)
   })
 
-  it('makes the parts of a response at the pace of a slow reader, until it stops reading', async (t) => {
+  it('makes the parts of a response at the pace of its reader, until it stops reading', async (t) => {
     const response = { partCount: 0, isClosed: false }
     const office = await startStation(t, {
       *onRequest() {
         try {
           while (response.partCount < 50) {
             response.partCount += 1
-            yield new Uint8Array(200_000)
+            yield new Uint8Array(2_000_000)
           }
         } finally {
           response.isClosed = true
@@ -415,13 +415,13 @@ describe('libp2p lets no peer hold up the others', () => {
       },
     })
     const branch = await startStation(t)
-    await branch.network.dial([await overLine(office.network.addresses()[0]!)])
+    await branch.network.dial(office.network.addresses())
 
     const parts = branch.network.request(office.peer, Buffer.from('all'))[Symbol.asyncIterator]()
     await parts.next()
     await parts.next()
-    // Two parts have arrived, and the window of 256 KiB ends in the fourth.
-    expect(response.partCount).toBeLessThanOrEqual(4)
+    // Two parts have arrived, and the window of 256 KiB ends in the third.
+    expect(response.partCount).toBeLessThanOrEqual(3)
 
     await parts.return?.()
     await expect.poll(() => response.isClosed).toBe(true)
