@@ -42,4 +42,4 @@ for (let index = 0; index < count; index += 1) {
   // This process handles each packet once for each node.
   await sleep(2 * count)
 }
-console.log('started')
+process.stdout.write('started\n')

@@ -5,6 +5,7 @@
  * A node queries when it starts, and then once a minute. It also answers its own query, which
  * announces it to the others. One side that hears the other is enough, because it dials.
  */
+import { randomInt } from 'node:crypto'
 import type { RemoteInfo } from 'node:dgram'
 import type { EventEmitter } from 'node:events'
 import type { PeerDiscovery, PeerInfo, Startable } from '@libp2p/interface'
@@ -105,7 +106,7 @@ export class Mdns implements Startable {
     if (!isForCluster || now < this.#nextAnswerAt || !this.#isSenderLocal()) return false
 
     this.#nextAnswerAt = now + answerGapMs
-    return Math.random() < answersPerQuery / (neighbourCount() + 1)
+    return randomInt(neighbourCount() + 1) < answersPerQuery
   }
 
   #ownAddresses(): Multiaddr[] {
