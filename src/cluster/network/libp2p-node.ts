@@ -1,6 +1,6 @@
 /**
  * The configuration of libp2p. In this folder, a comment that begins with "Trap" explains what
- * fails in a cluster without its line. These comments are true for libp2p 3.5.2, gossipsub 17.2.2
+ * fails in a cluster without its line. These comments are true for libp2p 3.6.2, gossipsub 17.2.9
  * and yamux 8.0.3. After an upgrade, check each one in the library, and delete those that are not.
  */
 import './compat-node-20.ts'
@@ -17,6 +17,7 @@ import { reachable } from './address.ts'
 import { joinedWrites, withFewerWrites } from './fewer-writes.ts'
 import type { Identity } from './identity.ts'
 import { limits } from './limits.ts'
+import type { Mdns } from './mdns.ts'
 
 export type Libp2pNode = Libp2p<{ identify: Identify; pubsub: GossipSub; addresses: OwnAddresses }>
 
@@ -26,17 +27,21 @@ export interface Libp2pNodeOptions {
   readonly identity: Identity
   readonly listen: readonly string[]
   readonly pubsub: ReturnType<typeof gossipsub>
+  readonly mdns: Mdns | undefined
   readonly gater: ConnectionGater
   /** Applies the cluster key, if there is one. */
   readonly privateNetwork: Pick<ConnectionProtector, 'protect'> | undefined
 }
+
+/** A node has one connection with each of up to 200 servers, and some more while they restart. */
+const connectionsMax = 300
 
 /** The progress event of a dial whose address has responded. */
 export const respondedEvent = 'lampfield:responded'
 
 /** Returns a node that is not started. */
 export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode> {
-  const { identity, listen, pubsub, gater, privateNetwork } = options
+  const { identity, listen, pubsub, mdns, gater, privateNetwork } = options
 
   // Trap: Bun lacks the cipher that noise takes from Node.js for long messages, and the connection
   // then fails without an error.
@@ -44,11 +49,9 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
     getCiphers().includes('chacha20-poly1305') ? {} : { crypto: pureJsCrypto },
   )
 
-  // Trap: libp2p aborts a stream with 4 MiB of unread data, but the default window grows to 16 MiB.
-  const muxer = yamux({
-    enableKeepAlive: false,
-    streamOptions: { maxStreamWindowSize: 2 * 1024 * 1024 },
-  })
+  // Without keep-alive, yamux knows no round-trip time and never enlarges a window. So a stream has
+  // at most 256 KiB in flight, which limits how long a sync delays other messages.
+  const muxer = yamux({ enableKeepAlive: false })
 
   return createLibp2p({
     // Trap: a peer could connect before the listeners of the node exist.
@@ -58,6 +61,7 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
     transports: [tcp()],
     connectionEncrypters: [encrypter],
     streamMuxers: [() => withFewerWrites(muxer())],
+    peerDiscovery: mdns?.peerDiscovery ?? [],
     connectionGater: gater,
     connectionProtector: ({ events }) => {
       // Trap: a second after a listener has opened or closed, libp2p updates its own peer record,
@@ -70,13 +74,14 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
     connectionManager: {
       // Trap: by default libp2p resets the sixth connection per second from one address.
       inboundConnectionThreshold: 1000,
-      // A handshake on a slow link holds its place for long.
-      maxIncomingPendingConnections: 32,
+      // Trap: libp2p resets the connections above these limits, and the peer takes that for another
+      // cluster key or a missing node. After a restart, all peers dial at once.
+      maxConnections: connectionsMax,
+      maxIncomingPendingConnections: connectionsMax,
       // Trap: this timeout covers the whole handshake, also in a dial that has a signal.
       addressDialTimeout: limits.stepMs,
       inboundUpgradeTimeout: limits.stepMs,
       inboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
-      outboundStreamProtocolNegotiationTimeout: limits.exchangeMs,
     },
     // Trap: the monitor takes a stall of this process for the death of all peers.
     connectionMonitor: { enabled: false },
@@ -84,6 +89,7 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
       // Trap: if identify fails, gossipsub never uses the connection.
       identify: identify({ timeout: limits.stepMs }),
       pubsub,
+      ...(mdns && { mdns: () => mdns }),
       addresses: (components: Components) => new OwnAddresses(components.addressManager),
     },
   })
