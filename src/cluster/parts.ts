@@ -22,6 +22,7 @@ import { Receiver } from './replication/receiver.ts'
 import { Replica } from './replication/replica.ts'
 import { SyncClient } from './replication/sync/client.ts'
 import { DigestExchange } from './replication/sync/compat-0.4.ts'
+import { Drain } from './replication/sync/drain.ts'
 import { LastingExchange } from './replication/sync/lasting-exchange.ts'
 import { SyncScheduler } from './replication/sync/scheduler.ts'
 import { SyncServer } from './replication/sync/server.ts'
@@ -80,6 +81,7 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   const server = new SyncServer({ ...bothSides, states })
   const client = new SyncClient({ ...bothSides, lasting, detector, dialler, network })
   const scheduler = new SyncScheduler({ memberlist, detector, client, clock })
+  const drain = new Drain({ memberlist, gossip, client, clock })
 
   const { seeds } = dialler
   const readiness = new Readiness({
@@ -96,5 +98,6 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   const surroundings = { settings, clock, store, network, incarnation }
   const membership = { memberlist, detector, departures, roster, dialler, diagnosis }
   const replication = { lasting, replica, entryLimit, receiver, gossip, author }
-  return { ...surroundings, ...membership, ...replication, server, client, scheduler, readiness }
+  const sync = { server, client, scheduler, drain }
+  return { ...surroundings, ...membership, ...replication, ...sync, readiness }
 }

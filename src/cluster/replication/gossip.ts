@@ -17,9 +17,10 @@ import type { Receiver } from './receiver.ts'
 const burstChanges = 100
 
 /**
- * A larger message is published without its updates. Each receiver fetches them at its own pace.
+ * A larger message is published without its updates. Each receiver fetches them at its own pace,
+ * and across a WAN link compressed.
  */
-const updatesMaxBytes = 256 * 1024
+const messageMaxBytes = { near: 256 * 1024, far: 16 * 1024 }
 
 type Phase =
   | { readonly kind: 'preparing' }
@@ -70,7 +71,7 @@ export class Gossip {
   /** Publishes the last changes, and tells the other nodes whether this one will be back. */
   stop(goodbye: Goodbye): void {
     const wasPublishing = this.isPublishing
-    while (wasPublishing && this.#own.hasChanges) this.commit()
+    this.commitAll()
 
     this.#phase = { kind: 'stopped', goodbye: wasPublishing ? goodbye : undefined }
     if (wasPublishing) this.#publish(this.#own.commit(this.#presence()))
@@ -132,6 +133,11 @@ export class Gossip {
     }
   }
 
+  /** Publishes all waiting changes at once, whatever the pace. */
+  commitAll(): void {
+    while (this.isPublishing && this.#own.hasChanges) this.commit()
+  }
+
   /** Commits when a burst has ended or fills a message. Fewer messages take less processor time. */
   #commitAfterBurst(countBefore: number): void {
     const count = this.#own.waitingCount
@@ -161,7 +167,9 @@ export class Gossip {
     const { memberlist, network, clock } = this.#parts
     const gossip = { ...message, view: memberlist.view }
     const whole = GossipMessage.encode(gossip)
-    const fits = whole.length <= updatesMaxBytes
+    const fits =
+      whole.length <= messageMaxBytes.far ||
+      (whole.length <= messageMaxBytes.near && memberlist.farNeighbours().length === 0)
     network.publish(
       fits ? whole : GossipMessage.encode({ ...gossip, first: gossip.length, updates: [] }),
     )

@@ -9,6 +9,7 @@ import { damaged, isDiskFull, notKept, unusable } from './errors.ts'
 import { openLevel } from './level.ts'
 import { contentOf, sealed, totalName, writtenSumOf, type Content } from './records.ts'
 import type { Storage } from './storage.ts'
+import { checkTables } from './tables.ts'
 
 /**
  * The number of the format. A change that earlier releases would misread gets a new number and a
@@ -30,6 +31,8 @@ export async function openLevelStorage(directory: string): Promise<Storage> {
   try {
     await mkdir(directory, { recursive: true, mode: 0o700 })
     const writer = await checkFiles(directory)
+    await checkTables(directory)
+
     const storage = new LevelStorage(directory, writer === version)
     await storage.open()
     return storage

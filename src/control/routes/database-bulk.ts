@@ -25,7 +25,7 @@ export const importLimits = {
  */
 const valuesPerStep = 500
 
-/** An expiry travels as the time that is left, so it reads back a little differently. */
+/** `set` takes the time that is left, so an expiry reads back a little differently. */
 const expiryToleranceMs = 1000
 
 export type Report = (progress: Progress) => void
@@ -69,6 +69,7 @@ export class BulkWriter {
       this.#demandRoom(current)
 
       await changeAll(
+        this.node,
         current.map((value) => () => this.#set(value)),
         (done) => report({ done, total: current.length, ...skipped }),
       )
@@ -95,14 +96,16 @@ export class BulkWriter {
 
       const changes = [
         ...changed.map((value) => () => this.#set(value)),
-        ...obsolete.map((key) => () => this.node.unset(databaseChannel, key)),
+        ...obsolete.map((key) => this.#deletionOf(key)),
       ]
       const counts = {
         ...skipped,
         deleted: obsolete.length,
         unchanged: wanted.size - changed.length,
       }
-      await changeAll(changes, (done) => report({ done, total: changes.length, ...counts }))
+      await changeAll(this.node, changes, (done) =>
+        report({ done, total: changes.length, ...counts }),
+      )
     })
   }
 
@@ -111,11 +114,8 @@ export class BulkWriter {
       if (!/[^/]/.test(family)) throw invalid('name the family to delete, such as desk')
       const values = this.#valuesOf(family)
       await changeAll(
-        values.map(
-          ({ key }) =>
-            () =>
-              this.node.unset(databaseChannel, key),
-        ),
+        this.node,
+        values.map(({ key }) => this.#deletionOf(key)),
         (done) => report({ done, total: values.length, expired: 0, forwardings: 0 }),
       )
     })
@@ -128,6 +128,10 @@ export class BulkWriter {
   #set({ key, value, expiresAt }: DatabaseValue): Promise<void> {
     const options = expiresAt === undefined ? {} : { ttlMs: Math.max(1, expiresAt - Date.now()) }
     return this.node.set(databaseChannel, key, value, options)
+  }
+
+  #deletionOf(key: string): () => Promise<unknown> {
+    return () => this.node.unset(databaseChannel, key)
   }
 
   #inTurn(work: () => Promise<void>): Promise<void> {
@@ -178,6 +182,7 @@ function isSame(wanted: DatabaseValue, present: DatabaseValue | undefined): bool
  * Its error follows the last step.
  */
 async function changeAll(
+  node: Node,
   changes: readonly (() => Promise<unknown>)[],
   report: (done: number) => void,
 ): Promise<void> {
@@ -198,8 +203,10 @@ async function changeAll(
         `all values were changed, but not on the disk of this server: ${message}`,
       )
     }
-    report((done += step.length))
+    done += step.length
+    report(done)
     await setImmediate()
+    if (done < changes.length) await node.drain()
   }
   if (notKept !== undefined) throw notKept
 }

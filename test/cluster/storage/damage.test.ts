@@ -1,10 +1,24 @@
-/** The remedy for a damaged store gives up its data, so nothing else is called damage. */
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+/**
+ * Damage to a real store. A damaged record is left out, with an alarm. The remedy for a store that
+ * cannot be opened gives up its data, so nothing else is called `store-damaged`.
+ */
+import {
+  cpSync,
+  readFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
-import { createNode } from 'lampfield'
+import { createNode, type Node } from 'lampfield'
+import { seededRandom } from '../../../src/testing/virtual-clock.ts'
 import { expect, test } from 'vitest'
 import { makeDirectory } from '../../machine.ts'
+import { libraryOf } from '../releases.ts'
 
 const directory = makeDirectory()
 
@@ -38,7 +52,6 @@ const cases: [name: string, code: string, change: (store: string) => unknown][] 
     'store-damaged',
     (store) => writeFileSync(fileOf(store, /\.ldb$/), 'x'),
   ],
-  ['a value that is not JSON', 'store-damaged', writeRaw],
   [
     'a file FORMAT that is cut off',
     'store-damaged',
@@ -63,4 +76,126 @@ test.for(cases)('%s is %s', async ([, code, change]) => {
   for (let run = 0; run < 2; run += 1) await node.start().then(() => node.stop())
   await change(join(dataDirectory, 'store'))
   await expect(node.start()).rejects.toMatchObject({ code })
+})
+
+const nodeIn = (dataDirectory: string, options = {}, create = createNode): Node =>
+  create({
+    dataDirectory,
+    mdns: false,
+    listen: ['127.0.0.1:0'],
+    channels: ['shared_db'],
+    ...options,
+  })
+
+async function damageAlarmsOf(node: Node): Promise<string[]> {
+  const { alarms } = await node.check({ signal: AbortSignal.timeout(60_000) })
+  return alarms.filter((alarm) => alarm.includes('damaged'))
+}
+
+/** Returns a data directory whose table has these values. */
+async function directoryWith(values: Record<string, string>): Promise<string> {
+  const dataDirectory = mkdtempSync(join(directory, 'data-'))
+  const node = nodeIn(dataDirectory)
+  await node.start()
+  await Promise.all(Object.entries(values).map(([key, value]) => node.set('shared_db', key, value)))
+  await node.stop()
+  await node.start()
+  await node.stop()
+  return dataDirectory
+}
+
+const valuesOf = (node: Node): Record<string, string> =>
+  Object.fromEntries(node.list('shared_db').map(({ key, value }) => [key, value]))
+
+const numbers = Object.fromEntries(
+  Array.from({ length: 40 }, (_, index) => [`desk/${index}`, `0171555${1000 + 37 * index}`]),
+)
+
+test('a record that is not JSON is left out, and an alarm names it', async () => {
+  const dataDirectory = await directoryWith(numbers)
+  await writeRaw(join(dataDirectory, 'store'))
+
+  await using node = nodeIn(dataDirectory)
+  await node.start()
+  expect(valuesOf(node)).toEqual(numbers)
+  expect(await damageAlarmsOf(node)).toEqual([expect.stringContaining('left out 1 ("entity")')])
+})
+
+test('invariant 17: a changed bit does not reach a healthy server, which repairs the value', async () => {
+  const dataDirectory = mkdtempSync(join(directory, 'data-'))
+  await using healthy = nodeIn(mkdtempSync(join(directory, 'data-')))
+  await healthy.start()
+  await using damaged = nodeIn(dataDirectory, { peers: healthy.addresses() })
+  await damaged.start()
+  await damaged.set('shared_db', 'desk/1', '01715550123')
+  await healthy.until(() => healthy.get('shared_db', 'desk/1'))
+  await damaged.stop()
+
+  // Opening the store moves its log into a table.
+  const store = join(dataDirectory, 'store')
+  const level = new ClassicLevel(store, { compression: false })
+  await level.open()
+  await level.close()
+  const table = fileOf(store, /\.ldb$/)
+  const text = readFileSync(table, 'latin1')
+  expect(text).toContain('01715550123')
+  writeFileSync(table, text.replaceAll('01715550123', '01715550127'), 'latin1')
+
+  await damaged.start()
+  await damaged.settled()
+  expect(healthy.get('shared_db', 'desk/1')).toBe('01715550123')
+  expect(damaged.get('shared_db', 'desk/1')).toBe('01715550123')
+  expect(await damageAlarmsOf(damaged)).toEqual([expect.stringContaining('desk/1')])
+})
+
+const seed = Number(process.env['SEED'] ?? 1)
+
+test(`invariant 17: with any changed bit a start has the right values, or reports damage (SEED=${seed})`, async () => {
+  const original = await directoryWith(numbers)
+  const random = seededRandom(seed)
+  const outcomes = { right: 0, reported: 0, refused: 0 }
+
+  for (let round = 0; round < 120; round += 1) {
+    const dataDirectory = mkdtempSync(join(directory, 'bit-'))
+    cpSync(original, dataDirectory, { recursive: true })
+    const file = fileOf(
+      join(dataDirectory, 'store'),
+      [/\.ldb$/, /\.ldb$/, /\.log$/, /^MANIFEST/][round % 4]!,
+    )
+    const bytes = readFileSync(file)
+    const bit = Math.floor(random() * bytes.length * 8)
+    bytes[bit >> 3]! ^= 1 << (bit & 7)
+    writeFileSync(file, bytes)
+
+    const place = `bit ${bit} of ${file}`
+    const alarms: string[] = []
+    await using node = nodeIn(dataDirectory)
+    node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
+    const refusal = await node.start().catch((error: unknown) => error)
+    if (refusal !== undefined) {
+      expect(refusal, place).toMatchObject({ code: 'store-damaged' })
+      outcomes.refused += 1
+    } else if (alarms.includes('not-kept')) {
+      expect(numbers, place).toMatchObject(valuesOf(node))
+      outcomes.reported += 1
+    } else {
+      expect(valuesOf(node), place).toEqual(numbers)
+      outcomes.right += 1
+    }
+  }
+  expect(outcomes.reported).toBeGreaterThan(10)
+})
+
+test('release 0.5 reads a store with checksums, and what it writes there is no damage', async () => {
+  const dataDirectory = await directoryWith(numbers)
+  const earlier = nodeIn(dataDirectory, {}, await libraryOf('0.5'))
+  await earlier.start()
+  expect(valuesOf(earlier)).toEqual(numbers)
+  await earlier.set('shared_db', 'desk/1', 'changed')
+  await earlier.stop()
+
+  await using node = nodeIn(dataDirectory)
+  await node.start()
+  expect(valuesOf(node)).toEqual({ ...numbers, 'desk/1': 'changed' })
+  expect(await damageAlarmsOf(node)).toEqual([])
 })

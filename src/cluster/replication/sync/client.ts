@@ -31,8 +31,8 @@ export interface SyncOptions {
   readonly inquiry?: Inquiry
 }
 
-/** What differs between the requests of this node. */
-type Questions = Pick<SyncRequest, 'buckets' | 'isReturn' | 'inquiry'>
+/** What differs from a plain request of this node. */
+type Questions = Partial<Pick<SyncRequest, 'lasting' | 'sums' | 'buckets' | 'isReturn' | 'inquiry'>>
 
 export interface ClientParts {
   readonly memberlist: Memberlist
@@ -75,7 +75,7 @@ export class SyncClient {
       if (header.differs === true) await receiver.applied()
 
       const buckets = exchange.compareGroups(header.groups ?? [])
-      if (buckets.length > 0) await this.#ask(peer, { buckets, isReturn, inquiry: undefined })
+      if (buckets.length > 0) await this.#ask(peer, { buckets, isReturn })
     } finally {
       await finish(events, lasting.endComparison(peer))
     }
@@ -87,6 +87,12 @@ export class SyncClient {
       dialler.onSynced(member)
     }
     return header
+  }
+
+  /** How many updates of the own feed a peer has. This sync leaves the lasting values out. */
+  async ownLengthAt(peer: string): Promise<number> {
+    const header = await this.#ask(peer, { lasting: [], sums: undefined })
+    return lengthIn(header, this.#parts.memberlist.self.peer)
   }
 
   onDisconnect({ sync }: Member): void {
@@ -128,7 +134,7 @@ export class SyncClient {
     return header
   }
 
-  #request(asked: OtherMember | undefined, now: number): Omit<SyncRequest, keyof Questions> {
+  #request(asked: OtherMember | undefined, now: number): SyncRequest {
     const { memberlist, gossip, exchange, digests } = this.#parts
     const own = memberlist.self.feed
     const others = memberlist.others()
@@ -147,6 +153,9 @@ export class SyncClient {
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),
       sums: exchange.sums(),
+      buckets: undefined,
+      isReturn: undefined,
+      inquiry: undefined,
     }
   }
 
