@@ -1,11 +1,13 @@
 /**
- * Random histories of lasting values: deletions, lifetimes and signals, with partitions, absences
- * of days, clocks that jump, and disks that are lost or restored. `npm run simulate -- --lasting`
- * runs them.
+ * Random histories of lasting values: deletions, lifetimes and signals, with partitions, pauses,
+ * absences of days, clocks that jump, compactions, earlier releases, and disks that are damaged,
+ * lost or restored. `npm run simulate -- --lasting` runs them.
  */
-import { AssertionError } from 'node:assert'
-import { defineChannel, type Node } from 'lampfield'
+import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { ids, LastingOracle, settleMs, type Host, type Write } from './oracle/lasting.ts'
+import { partsOf } from './oracle/server.ts'
+import { libraryOf } from './releases.ts'
 
 /** It is not on disk, so a restart loses what a node knows of it. */
 const notes = defineChannel({
@@ -13,279 +15,279 @@ const notes = defineChannel({
   value: (value): value is string => typeof value === 'string',
   lasting: true,
 })
-const ids = ['shared_db a/1', 'shared_db a/2', 'shared_db a/3', 'notes n/1', 'notes n/2']
 const dayMs = 86_400_000
-/**
- * Within this time connected servers know the same: a dial, a regular sync, and its way through a
- * relay.
- */
-const settleMs = 12_000
 
-interface Write {
-  readonly id: string
-  /** Undefined for a deletion. Each value is written once. */
-  readonly value: string | undefined
-  readonly time: number
-  readonly at: number
-  readonly node: Node
-  /** What its server showed before. */
-  readonly victim: Write | undefined
-  readonly ttlMs?: number | undefined
-  readonly binding?: AbortController | undefined
-}
-
-interface Host {
-  readonly server: VirtualServer
-  isRunning: boolean
-  /** The writes that it has heard of for certain. */
-  knows: Set<Write>
-  backup?: { readonly disk: Map<string, unknown>; readonly knows: readonly Write[] }
-}
-
-/** Throws if invariant 1, 12 or 13 does not hold. */
+/** Throws if invariant 1, 12, 13 or 16 does not hold. */
 export async function simulateLasting(
   seed: number,
   { steps = 40, isVerbose = false } = {},
 ): Promise<void> {
-  const cluster = new VirtualCluster({ seed })
-  const { clock, hub, random } = cluster
-  const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)]!
-  const log = (...what: readonly unknown[]): void =>
-    void (isVerbose && process.stdout.write(`${clock.now().toFixed(1)} ${what.join(' ')}\n`))
-  const faults: AssertionError[] = []
-  const fail = (invariant: number, problem: string): void =>
-    void faults.push(
-      new AssertionError({
-        message: `invariant ${invariant}: at ${clock.now().toFixed(1)} ms ${problem}`,
-      }),
+  await new History(new VirtualCluster({ seed }), isVerbose).run(steps)
+}
+
+type Action = readonly [weight: number, (host: Host) => unknown]
+
+class History {
+  readonly #cluster: VirtualCluster
+  readonly #isVerbose: boolean
+  readonly #hosts: Host[] = []
+  readonly #oracle: LastingOracle
+  /** With a small limit, deletions are forgotten all the time. */
+  readonly #deletionsMax: number
+  #relay: VirtualServer | undefined
+
+  readonly #actions: readonly Action[] = [
+    [16, (host) => this.#set(host)],
+    [8, (host) => this.#delete(host)],
+    [10, (host) => (host.isRunning ? this.#end(host) : this.#start(host))],
+    [2, () => this.#abortSignal()],
+    [
+      4,
+      ({ server }) =>
+        this.#cluster.hub.partition([server.name, this.#pick(this.#hosts).server.name]),
+    ],
+    [3, () => this.#settle(settleMs)],
+    [2, (host) => this.#missetClock(host)],
+    [1, () => this.#correctClocks()],
+    [1, (host) => this.#pause(host)],
+    [1, (host) => this.#compact(host)],
+    [1, () => this.#spendWeekend()],
+  ]
+
+  constructor(cluster: VirtualCluster, isVerbose: boolean) {
+    this.#cluster = cluster
+    this.#isVerbose = isVerbose
+    this.#deletionsMax = this.#pick([0, 2, 10_000])
+    const forgetsDeletions = this.#deletionsMax <= 2
+    this.#oracle = new LastingOracle(cluster.clock, this.#hosts, { forgetsDeletions }, (...what) =>
+      this.#log(...what),
     )
-
-  // With a small limit, deletions are forgotten all the time.
-  const deletionsMax = pick([0, 2, 10_000])
-  const hasRelay = random() < 0.3
-  const names = Array.from({ length: pick([2, 3, 3, 4]) }, (_, index) => `server${index + 1}`)
-  for (const a of hasRelay ? names : []) for (const b of names) hub.firewall(a, b)
-  const servers = await cluster.add(names.length, { channels: ['shared_db', notes], deletionsMax })
-  const hosts = servers.map((server): Host => ({ server, isRunning: true, knows: new Set() }))
-  const [relay] = await cluster.add(Number(hasRelay), { channels: ['device_state'], deletionsMax })
-  log(names.length, 'servers', hasRelay ? 'behind a relay' : '', 'remember', deletionsMax)
-
-  const writes: Write[] = []
-  const writeOf = (value: unknown): Write | undefined =>
-    value === undefined ? undefined : writes.find((each) => each.value === value)
-  const get = ({ server }: Host, id: string): unknown =>
-    server.node.get(...(id.split(' ') as [string, string]))
-  const running = (): Host[] => hosts.filter(({ isRunning }) => isRunning)
-  const ends = ({ value, ttlMs, binding }: Write): boolean =>
-    value === undefined || ttlMs !== undefined || binding !== undefined
-  /** A server that starts has only its wall clock to tell how long it was off. */
-  let estimatedAt = -Infinity
-  let hasWrongClock = false
-
-  function watch({ server: { node, name } }: Host, from: Node = node): void {
-    const left = new Set<unknown>()
-    from.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
-      log(name, 'shows', channel, key, after)
-      const [was, is] = [writeOf(before), writeOf(after)]
-      if (left.has(after) && is?.ttlMs === undefined)
-        fail(12, `${name} shows ${String(after)} again`)
-      if (was === undefined) return
-      left.add(before)
-      // A write of this very step is not in the list yet.
-      queueMicrotask(() => {
-        const isEnded = writes.some(
-          (each) => each.id === was.id && each.time >= was.time && ends(each),
-        )
-        if (after === undefined && !isEnded)
-          fail(13, `${name} lost ${was.value}, which no server has deleted`)
-      })
-    })
   }
 
-  function write(host: Host, isDeletion: boolean): void {
-    const [id, { node, name }] = [pick(ids), host.server]
-    const [channel, key] = id.split(' ') as [string, string]
-    const [victim, value] = [writeOf(get(host, id)), isDeletion ? undefined : `v${writes.length}`]
-    if (isDeletion && victim === undefined) return
-    const [ttlMs, binding] = isDeletion
-      ? []
-      : [
-          pick([undefined, undefined, 5000, 30_000]),
-          random() < 0.15 ? new AbortController() : undefined,
-        ]
-    const timeOf = (): number =>
-      node
-        .explain(channel, key)
-        .entries.find((entry) => entry.name === name && entry.value === value)!.time
-    void (isDeletion
-      ? node.unset(channel, key)
-      : node.set(channel, key, value, { ttlMs, signal: binding?.signal }))
+  async run(steps: number): Promise<void> {
+    const cluster = this.#cluster
+    const { random } = cluster
+    const lots = this.#actions.flatMap(([weight, action]) =>
+      Array.from({ length: weight }, () => action),
+    )
+
+    await this.#addServers()
+    for (let step = 0; step < steps; step += 1) {
+      await this.#pick(lots)(this.#pick(this.#hosts))
+      await cluster.pass(this.#pick([1, 50, 1500 * random(), 3000 * random()]))
+      this.#oracle.checkStep()
+    }
+
+    for (const host of this.#hosts) {
+      if (host.release !== undefined && host.isRunning) await this.#end(host)
+      host.release = undefined
+      if (!host.isRunning) await this.#start(host)
+    }
+    for (const { binding } of this.#oracle.boundWrites()) binding?.abort()
+    await this.#settle(32_000)
+    this.#oracle.checkEnd(await cluster.letRun(this.#hosts[0]!.server.node.check()))
+  }
+
+  async #addServers(): Promise<void> {
+    const cluster = this.#cluster
+    const deletionsMax = this.#deletionsMax
+    const hasRelay = cluster.random() < 0.3
+    const names = Array.from(
+      { length: this.#pick([2, 3, 3, 4]) },
+      (_, index) => `server${index + 1}`,
+    )
+    for (const a of hasRelay ? names : []) for (const b of names) cluster.hub.firewall(a, b)
+
+    const servers = await cluster.add(names.length, {
+      channels: ['shared_db', notes],
+      deletionsMax,
+    })
+    if (hasRelay) [this.#relay] = await cluster.add(1, { channels: ['device_state'], deletionsMax })
+    this.#log(names.length, 'servers', hasRelay ? 'behind a relay' : '', 'remember', deletionsMax)
+
+    for (const server of servers) {
+      const host: Host = { server, isRunning: true, knows: new Set(), release: undefined }
+      this.#hosts.push(host)
+      this.#oracle.watch(host, server.node)
+    }
+
+    const last = this.#hosts.at(-1)!
+    if (cluster.random() < 0.3) {
+      await last.server.stop()
+      last.release = this.#pick(['0.4', '0.5'] as const)
+      await this.#start(last, { upgrade: 0 })
+    }
+    await cluster.pass(1000)
+  }
+
+  // Writes
+
+  #set(host: Host): void {
+    if (!host.isRunning) return
+    const { node, name } = host.server
+    const id = this.#pick(ids)
+    const value = `v${this.#oracle.writes.length}`
+    const victim = this.#oracle.shownBy(host, id)
+
+    // Release 0.4 keeps the end of a value to itself.
+    const canEnd = host.release !== '0.4'
+    const ttlMs = canEnd ? this.#pick([undefined, undefined, 5000, 30_000]) : undefined
+    const binding = canEnd && this.#cluster.random() < 0.15 ? new AbortController() : undefined
+    void node.set(...partsOf(id), value, { ttlMs, signal: binding?.signal })
+
+    const { entries } = node.explain(...partsOf(id))
+    const { time } = entries.find((entry) => entry.name === name && entry.value === value)!
+    this.#record(host, { id, value, time, victim, ttlMs, binding })
+  }
+
+  #delete(host: Host): void {
+    const id = this.#pick(ids)
+    const victim = host.isRunning ? this.#oracle.shownBy(host, id) : undefined
+    if (victim === undefined) return
+    void host.server.node.unset(...partsOf(id))
+
     // Only the disk tells the time of a deletion. Otherwise it is later than its victim, and may be
     // later than all.
-    const [, deletedAt = Infinity] = isDeletion
-      ? ((host.server.disk.get(`entry/${channel}/${key}`) ?? []) as [null?, number?])
-      : []
-    writes.push({
-      id,
-      value,
-      time: isDeletion ? deletedAt : timeOf(),
-      at: clock.now(),
-      node,
-      victim,
-      ttlMs,
-      binding,
-    })
-    const later = [...host.knows].find(
-      ({ id: other, time }) => other === id && time >= writes.at(-1)!.time && time < Infinity,
-    )
-    if (later !== undefined)
-      fail(13, `${name} writes ${id} with an earlier time than a write that it has heard of`)
-    host.knows.add(writes.at(-1)!)
-    log(name, 'writes', id, value, 'at', writes.at(-1)!.time, ttlMs, binding && 'with a signal')
+    const saved = host.server.disk.get(`entry/${partsOf(id).join('/')}`) ?? []
+    const [, time = Infinity] = saved as [null?, number?]
+    this.#record(host, { id, value: undefined, time, victim })
   }
 
-  async function start(host: Host): Promise<void> {
-    if (hasWrongClock) estimatedAt = clock.now()
-    await host.server.start({}, (node) => watch(host, node))
+  #record(host: Host, write: Omit<Write, 'at' | 'node' | 'expiresAt'>): void {
+    const { name, node } = host.server
+    this.#log(
+      name,
+      'writes',
+      write.id,
+      write.value,
+      'at',
+      write.time,
+      write.ttlMs,
+      write.binding && 'with a signal',
+    )
+    this.#oracle.onWrite(host, { ...write, node })
+  }
+
+  #abortSignal(): void {
+    this.#pick(this.#oracle.boundWrites())?.binding?.abort()
+  }
+
+  /** So many overwritten values make the feed compact itself. */
+  async #compact({ server, isRunning }: Host): Promise<void> {
+    if (!isRunning) return
+    this.#log(server.name, 'compacts its feed')
+    for (let number = 0; number < 120; number += 1) {
+      void server.node.set('notes', 'busy', String(number))
+      if (number % 30 === 0) await this.#cluster.pass(20)
+    }
+  }
+
+  // Servers
+
+  async #start(host: Host, { upgrade = 0.3 } = {}): Promise<void> {
+    const { server } = host
+    if (this.#cluster.random() < upgrade) host.release = undefined
+    server.release = host.release === undefined ? createNode : await libraryOf(host.release)
+    this.#log(server.name, 'starts', host.release)
+
+    this.#oracle.onReturn()
+    await server.start({}, (node) => this.#oracle.watch(host, node))
     host.isRunning = true
   }
 
-  async function end(host: Host): Promise<void> {
+  async #end(host: Host): Promise<void> {
     const { server } = host
+    const { random } = this.#cluster
     host.isRunning = false
     if (random() < 0.5) await server.stop()
     else server.kill({ power: random() < 0.5 })
-    await cluster.pass(0)
+    await this.#cluster.pass(0)
     host.knows = new Set([...host.knows].filter(({ id }) => id.startsWith('shared_db')))
-    const disk = pick(['is kept', 'is kept', 'is copied', 'is copied', 'is restored', 'is lost'])
-    log(server.name, 'ends, and its disk', disk)
-    if (disk === 'is copied') host.backup = { disk: new Map(server.disk), knows: [...host.knows] }
-    if (disk !== 'is restored' && disk !== 'is lost') return
-    const { disk: files = [], knows = [] } = (disk === 'is restored' && host.backup) || {}
-    server.disk.clear()
-    for (const [name, value] of files) server.disk.set(name, value)
-    host.knows = new Set(knows)
+
+    const fate = this.#pick([
+      'kept',
+      'kept',
+      'copied',
+      'copied',
+      'restored',
+      'damaged',
+      'lost',
+    ] as const)
+    this.#log(server.name, 'ends, and its disk is', fate)
+    if (fate === 'copied') host.backup = { disk: new Map(server.disk), knows: [...host.knows] }
+    if (fate === 'restored') this.#replaceDisk(host, host.backup)
+    if (fate === 'lost') this.#replaceDisk(host, undefined)
+    if (fate === 'damaged') this.#damageDisk(host)
+  }
+
+  #replaceDisk(host: Host, backup: Host['backup']): void {
+    host.server.disk.clear()
+    for (const [name, value] of backup?.disk ?? []) host.server.disk.set(name, value)
+    host.knows = new Set(backup?.knows)
+  }
+
+  /** The store leaves a damaged record out. */
+  #damageDisk(host: Host): void {
+    const { disk, name } = host.server
+    const record = this.#pick([...disk.keys()].filter((each) => each.includes('shared_db')))
+    disk.delete(record)
+    host.knows = new Set()
+    this.#log(name, 'loses the record', record)
+  }
+
+  /** Another server writes meanwhile, and its message waits. */
+  async #pause({ server, isRunning }: Host): Promise<void> {
+    if (!isRunning) return
+    const { hub } = this.#cluster
+    this.#log(server.name, 'is paused')
+    hub.pause(server.name)
+    this.#set(this.#pick(this.#hosts.filter((each) => each.server !== server)))
+    await this.#cluster.pass(this.#pick([2000, 8000, 40_000]))
+
+    this.#log(server.name, 'continues')
+    this.#oracle.onReturn()
+    hub.resume(server.name)
+  }
+
+  /** The servers that run spend it suspended, which takes no time to simulate. */
+  async #spendWeekend(): Promise<void> {
+    const { hub } = this.#cluster
+    await this.#cluster.pass(100)
+    const running = this.#hosts.filter(({ isRunning }) => isRunning).map(({ server }) => server)
+    const names = [...running, ...(this.#relay ? [this.#relay] : [])].map(({ name }) => name)
+
+    for (const name of names) hub.pause(name)
+    await this.#cluster.pass(3 * dayMs)
+    this.#log('three days have passed')
+    for (const name of names) hub.resume(name)
+  }
+
+  #missetClock({ server }: Host): void {
+    server.clockOffsetMs += this.#pick([-2 * dayMs, -300_000, 300_000, 2 * dayMs])
+    this.#oracle.onClockSet()
+    this.#log(server.name, 'has a clock that is wrong by', server.clockOffsetMs)
+  }
+
+  #correctClocks(): void {
+    if (this.#hosts.every(({ server }) => server.clockOffsetMs === 0)) return
+    for (const { server } of this.#hosts) server.clockOffsetMs = 0
+    this.#oracle.onClockSet()
+    this.#log('all clocks are right')
   }
 
   /** All servers that run hear of each other's writes. */
-  async function settle(ms: number): Promise<void> {
-    hub.heal()
-    await cluster.pass(ms)
-    const known = running().flatMap(({ knows }) => [...knows])
-    for (const host of running()) host.knows = new Set(known)
-    for (const id of running().length > 0 ? ids : []) check(id, known)
+  async #settle(ms: number): Promise<void> {
+    this.#cluster.hub.heal()
+    await this.#cluster.pass(ms)
+    this.#oracle.checkAtRest()
   }
 
-  function check(id: string, all: readonly Write[]): void {
-    const known = all.filter((each) => each.id === id)
-    const newest = known
-      .filter(({ time }) => time < Infinity)
-      .toSorted((a, b) => b.time - a.time)[0]
-    const rivals = writes.filter(
-      (each) => each.id === id && each !== newest && each.time >= (newest?.time ?? -Infinity),
-    )
-    const isEstimated = ({ id: other, ttlMs = 0 }: Write): boolean =>
-      other === id && ttlMs > 0 && clock.now() < estimatedAt + ttlMs
-    if (
-      new Set(running().map((host) => get(host, id))).size > 1 &&
-      !writes.some((each) => isEstimated(each) || isEnding(each))
-    )
-      fail(
-        1,
-        `the servers show ${running()
-          .map((host) => String(get(host, id)))
-          .join()} for ${id}`,
-      )
-    for (const host of running()) {
-      const [shown, { name }] = [writeOf(get(host, id)), host.server]
-      if (shown !== undefined && known.some(({ victim }) => victim === shown))
-        fail(12, `${name} shows ${shown.value}, which was replaced or deleted`)
-      if (newest === undefined || shown === newest || rivals.includes(shown!)) continue
-      const isWriterRunning = running().some(({ server }) => server.node === newest.node)
-      const isLive =
-        newest.ttlMs !== undefined &&
-        isWriterRunning &&
-        clock.now() < newest.at + newest.ttlMs &&
-        newest.binding === undefined
-      if (!rivals.some(ends) && (!ends(newest) || isLive))
-        fail(13, `${name} shows ${shown?.value} in place of ${newest.value}`)
-      // Only a deletion that is forgotten lets an older write through, which its server never saw.
-      if (shown !== undefined && deletionsMax > 2)
-        fail(12, `${name} shows ${shown.value}, which is older than the end of ${id}`)
-    }
+  #pick<T>(from: readonly T[]): T {
+    return from[Math.floor(this.#cluster.random() * from.length)]!
   }
 
-  /** Its end reaches the servers at about this moment. */
-  const isEnding = ({ at, ttlMs = Infinity }: Write): boolean =>
-    Math.abs(clock.now() - at - ttlMs) < 500
-
-  function checkExpiry(): void {
-    for (const host of running()) {
-      for (const id of ids) {
-        const { value, at = 0, ttlMs = Infinity } = writeOf(get(host, id)) ?? {}
-        if (clock.now() > Math.max(at, estimatedAt) + ttlMs + 1000)
-          fail(12, `${host.server.name} shows ${value}, which has expired`)
-      }
-    }
+  #log(...what: readonly unknown[]): void {
+    if (!this.#isVerbose) return
+    process.stdout.write(`${this.#cluster.clock.now().toFixed(1)} ${what.join(' ')}\n`)
   }
-
-  const actions: readonly (readonly [weight: number, (host: Host) => unknown])[] = [
-    [8, (host) => host.isRunning && write(host, false)],
-    [4, (host) => host.isRunning && write(host, true)],
-    [5, (host) => (host.isRunning ? end(host) : start(host))],
-    [
-      1,
-      () =>
-        pick(
-          writes.filter(
-            ({ binding, node }) => binding && running().some(({ server }) => server.node === node),
-          ),
-        )?.binding!.abort(),
-    ],
-    [2, ({ server }) => hub.partition([server.name, pick(names)])],
-    [1, () => settle(settleMs)],
-    [
-      1,
-      ({ server }) => {
-        hasWrongClock = true
-        server.clockOffsetMs += pick([-2 * dayMs, -300_000, 300_000, 2 * dayMs])
-        log(server.name, 'has a clock that is wrong by', server.clockOffsetMs)
-      },
-    ],
-    [
-      0.5,
-      async () => {
-        // The servers that run spend the weekend suspended, which takes no time to simulate.
-        await cluster.pass(100)
-        const suspended = [...running().map(({ server }) => server), ...(relay ? [relay] : [])]
-        for (const { name } of suspended) hub.pause(name)
-        await cluster.pass(3 * dayMs)
-        log('three days have passed')
-        for (const { name } of suspended) hub.resume(name)
-      },
-    ],
-  ]
-  const lots = actions.flatMap(([weight, action]) =>
-    Array.from({ length: 2 * weight }, () => action),
-  )
-
-  for (const host of hosts) watch(host)
-  await cluster.pass(1000)
-  for (let step = 0; step < steps && faults.length === 0; step += 1) {
-    await pick(lots)(pick(hosts))
-    await cluster.pass(pick([1, 50, 1500 * random(), 3000 * random()]))
-    checkExpiry()
-  }
-  for (const host of hosts) if (!host.isRunning) await start(host)
-  for (const { binding, node } of writes)
-    if (hosts.some(({ server }) => server.node === node)) binding?.abort()
-  await settle(32_000)
-  for (const host of hosts) {
-    const shown = ids.flatMap((id) => writeOf(get(host, id)) ?? []).find(ends)
-    if (shown !== undefined) fail(12, `${host.server.name} shows ${shown.value}, which has ended`)
-  }
-  const { members } = await cluster.letRun(hosts[0]!.server.node.check())
-  for (const { name, verdict, findings } of members)
-    if (verdict === 'differs') fail(1, `${name} differs: ${findings.join()}`)
-  if (faults.length > 0) throw faults[0]
 }

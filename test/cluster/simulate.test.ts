@@ -1,6 +1,6 @@
 import { test } from 'vitest'
 import { simulateLasting } from './lasting-values.ts'
-import { simulate } from './simulate.ts'
+import { simulate } from './one-network.ts'
 import { simulateSites } from './sites.ts'
 import { simulateTopology } from './topologies.ts'
 

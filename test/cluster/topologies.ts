@@ -58,8 +58,8 @@ export async function simulateTopology(seed: number, { isVerbose = false } = {})
     if (random() > 0.3) continue
     // Releases before 0.4 do not know pairs.
     host.release = hosts.some(({ partner }) => partner !== undefined)
-      ? '0.4'
-      : pick(['0.2', '0.3', '0.4'] as const)
+      ? pick(['0.4', '0.5'] as const)
+      : pick(['0.2', '0.3', '0.4', '0.5'] as const)
     host.server.release = await libraryOf(host.release)
     log(host.name, 'has release', host.release)
   }

@@ -4,7 +4,8 @@
  */
 import { execFile } from 'node:child_process'
 import { cp, mkdtemp, readdir, readFile, realpath, rm } from 'node:fs/promises'
-import { createRequire } from 'node:module'
+// Bundles often begin with an import of `createRequire`, with which a named one would collide.
+import nodeModule from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -66,7 +67,7 @@ async function isReadable(directory: string): Promise<boolean> {
   try {
     await cp(directory, copy, { recursive: true })
     const program = await realpath(process.argv[1] ?? '.')
-    const library = createRequire(program).resolve('classic-level')
+    const library = nodeModule.createRequire(program).resolve('classic-level')
     await promisify(execFile)(process.execPath, ['-e', trial, library, copy], {
       timeout: trialMaxMs,
     })
