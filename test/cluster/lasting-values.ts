@@ -252,7 +252,12 @@ class History {
   /** The servers that run spend it suspended, which takes no time to simulate. */
   async #spendWeekend(): Promise<void> {
     const { hub } = this.#cluster
-    await this.#cluster.pass(100)
+    // Across a cut, TCP would send its packets again for three days. So those connections close
+    // first.
+    const [first, ...others] = this.#cluster.servers.map(({ name }) => name)
+    const isPartitioned = others.some((other) => hub.isCut(first!, other))
+    await this.#cluster.pass(isPartitioned ? 6000 : 100)
+
     const running = this.#hosts.filter(({ isRunning }) => isRunning).map(({ server }) => server)
     const names = [...running, ...(this.#relay ? [this.#relay] : [])].map(({ name }) => name)
 
