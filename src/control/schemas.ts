@@ -111,6 +111,15 @@ const reason = Type.Optional(
   Type.String({ description: 'Why the member is suspect or dead, such as "its port is closed".' }),
 )
 
+const Alarm = shape('Alarm', {
+  kind: text,
+  subject: Type.String({ description: 'It tells alarms of one kind apart.' }),
+  cause: Type.Optional(
+    Type.String({ description: 'Of the kind `alone`: what keeps the server from the others.' }),
+  ),
+  sentence: text,
+})
+
 export const Member = shape('Member', {
   entity: text,
   name: text,
@@ -144,6 +153,9 @@ export const Member = shape('Member', {
   complete: Type.Boolean({ description: 'Whether this node has all updates of the member.' }),
   entries: count,
   alarms: listOf(text),
+  alarmDetails: Type.Optional(
+    Type.Immutable(Type.Array(Alarm, { description: 'The same alarms as data.' })),
+  ),
   version: orNull(
     Type.String({
       description: 'The version of its daemon. Null: release 0.2.0 does not report it.',
@@ -163,6 +175,14 @@ export const Channel = shape('Channel', {
   publish: flag,
   subscribe: flag,
   keys: count,
+  lastingValues: Type.Optional(
+    Type.Integer({
+      description: 'Lasting values that this node holds. Absent without these and deletions.',
+    }),
+  ),
+  deletions: Type.Optional(
+    Type.Integer({ description: 'Deletions of lasting keys that this node remembers.' }),
+  ),
   ownEntries: count,
   publishers: count,
   subscribers: count,

@@ -181,6 +181,38 @@ test('a check that passes on a single server prints a note, and no alarm', async
   })
 })
 
+test('members prints a note for a single server, and an alarm if the node gives no details', async () => {
+  await using single = await ServedNode.start('single')
+  const members = async (): Promise<string> =>
+    (await cli(['members', '--data-dir', single.directory])).out
+  const { alarmDetails: _, ...self } = single.node.members()[0]!
+  const sentence = 'No other server was heard'
+  const earlier = { ...self, alarms: [sentence] }
+  const alarmDetails = [{ kind: 'unheard', subject: '', entity: self.entity, sentence }] as const
+
+  const spy = vi.spyOn(single.node, 'members').mockReturnValue([{ ...earlier, alarmDetails }])
+  expect(await members()).toContain(`\nnote: ${sentence}\n`)
+
+  spy.mockReturnValue([earlier])
+  expect(await members()).toContain(`\nalarm: ${sentence}\n`)
+})
+
+test('members says why a killed server is dead', async (t) => {
+  await using here = await ServedNode.start('here')
+  const flags = ['--name', 'pbx2', '--cluster', here.node.cluster]
+  const peer = ['--peer', here.node.addresses()[0]!]
+  const pbx2 = await startNode(join(directory, 'killed'), [...flags, ...peer])
+  t.onTestFinished(async () => void (await pbx2.stop('SIGKILL')))
+  const ask = (...args: string[]) => cli([...args, '--data-dir', here.directory])
+  await expect.poll(() => ask('check', '--others', '1')).toMatchObject({ code: 0 })
+
+  await pbx2.stop('SIGKILL')
+
+  await expect
+    .poll(async () => (await ask('members')).out)
+    .toContain('\npbx2 is dead: its port is closed\n')
+})
+
 test('after a run as root, the start of the service advises chown', async (t) => {
   if (!has('root')) t.skip()
   const nobody = 65_534

@@ -189,18 +189,19 @@ test('no "servers agree" stands beside the alarm that their reducers differ', as
     .toMatch(/^(1 alarm|Servers differ)$/)
 })
 
-test('the list of servers and the feed say why a server is dead', async () => {
-  onTestFinished(() => void vi.restoreAllMocks())
-  const page = await open()
-  const reason = 'its <port> is closed'
-  const [self, other] = pbx1.node.members()
-  const dead = { ...other!, status: 'dead' as const, reason }
-  vi.spyOn(pbx1.node, 'members').mockReturnValue([self!, dead])
-  const event = { entity: dead.entity, name: 'pbx2', from: 'suspect', to: 'dead', reason } as const
-  pbx1.node['emit']('member', event)
+test('the list of servers and the feed say why a server is dead', async (t) => {
+  await using here = await ServedNode.start('here')
+  await here.node.set('device_state', 'Custom:night', 'INUSE')
+  const peers = here.node.addresses()
+  const there = await Server.start(t, { name: 'there', cluster: 'control-test', peers })
+  const page = await open('', desktop, here.url)
+  await expect.poll(() => page.locator('#agreement').innerText()).toBe('2 servers agree')
 
-  await expect.poll(() => page.locator('#servers').innerText()).toContain(`dead: ${reason}`)
-  await expect.poll(() => page.locator('#feed').innerText()).toContain(`pbx2 is dead: ${reason}`)
+  there.signal('SIGKILL')
+
+  const verdict = 'dead: its port is closed'
+  await expect.poll(() => page.locator('#servers').innerText()).toContain(verdict)
+  await expect.poll(() => page.locator('#feed').innerText()).toContain(`there is ${verdict}`)
 })
 
 test('the lamps of a dead server turn grey in place, and the feed has one line for it', async (t) => {

@@ -1,5 +1,6 @@
 /** The commands for the servers of the cluster and their channels. */
-import { durationText, paint, table } from '../terminal.ts'
+import type { Member } from '../../control/schemas.ts'
+import { durationText, paint, table, type Output } from '../terminal.ts'
 import { query, type Command } from './command.ts'
 
 export const memberCommands: readonly Command[] = [
@@ -27,9 +28,10 @@ export const memberCommands: readonly Command[] = [
           STANDBY: ({ standby }: (typeof members)[number]) => (standby === true ? 'yes' : 'no'),
         }),
       })
-      const alarms = Array.from(new Set(members.flatMap(({ alarms }) => alarms)), (alarm) =>
-        paint(output, `alarm: ${alarm}`, 'red'),
+      const reasons = members.flatMap(({ name, status, reason }) =>
+        reason === undefined ? [] : [`${name} is ${status}: ${reason}`],
       )
+      const alarms = new Set(members.flatMap((member) => alarmLines(member, output)))
       const open = keyed
         ? []
         : [
@@ -39,7 +41,7 @@ export const memberCommands: readonly Command[] = [
               'yellow',
             ),
           ]
-      return [listing, ...alarms, ...open].join('\n')
+      return [listing, ...reasons, ...alarms, ...open].join('\n')
     },
   }),
   query({
@@ -79,3 +81,14 @@ export const memberCommands: readonly Command[] = [
     },
   },
 ]
+
+/** A server that has heard no other one may be the only one, which is no fault. */
+function alarmLines({ alarms, alarmDetails = [] }: Member, output: Output): string[] {
+  // Releases up to 0.5 give no details.
+  const notes = alarmDetails
+    .filter(({ kind }) => kind === 'unheard')
+    .map(({ sentence }) => sentence)
+  return alarms.map((alarm) =>
+    notes.includes(alarm) ? `note: ${alarm}` : paint(output, `alarm: ${alarm}`, 'red'),
+  )
+}

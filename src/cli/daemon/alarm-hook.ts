@@ -66,12 +66,7 @@ export class AlarmHook {
 }
 
 /** A server that is only suspected, restarts or is stopped on purpose needs no administrator. */
-function noticeOf({
-  name,
-  from,
-  to,
-  reason,
-}: MemberEvent & { readonly reason?: string | undefined }): Notice | undefined {
+function noticeOf({ name, from, to, reason }: MemberEvent): Notice | undefined {
   const about = { kind: 'server-dead', server: name } as const
   if (to === 'dead') {
     const sentence = reason === undefined ? `${name} is dead.` : `${name} is dead: ${reason}.`

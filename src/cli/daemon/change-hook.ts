@@ -1,7 +1,6 @@
 /** `on_change`: decides for which changes of the cluster state a program runs, and in what order. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
 import { eventNames } from '../../model/built-in-channels.ts'
 import { matcher } from '../../model/name.ts'
@@ -13,9 +12,6 @@ const waitingMax = 10_000
 
 /** After this time the states of the start count as complete, even if the node has not joined. */
 const joinMaxMs = 30_000
-
-/** The states are complete when their number has not grown for this long. */
-const growthPauseMs = 250
 
 /** States as the hook gets them, by channel and key with a space between. */
 type States = ReadonlyMap<string, string>
@@ -86,7 +82,7 @@ export class ChangeHook {
   /** Waits until the started node has joined, and then reports what changed during a restart. */
   async catchUp(): Promise<void> {
     try {
-      await this.#untilComplete(AbortSignal.timeout(joinMaxMs))
+      await this.#node.until((node) => node.hasJoined(), { signal: AbortSignal.timeout(joinMaxMs) })
     } catch {
       // The time is over, or the node has stopped.
     }
@@ -114,18 +110,6 @@ export class ChangeHook {
     } catch {
       // The next run then misses the changes during this restart.
     }
-  }
-
-  /** A node reports that it has joined while it still adds the keys of a large feed in steps. */
-  async #untilComplete(signal: AbortSignal): Promise<void> {
-    const countKeys = (): number => this.#node.channels().reduce((sum, { keys }) => sum + keys, 0)
-    await this.#node.until((node) => node.hasJoined(), { signal })
-
-    let before: number
-    do {
-      before = countKeys()
-      await setTimeout(growthPauseMs, undefined, { signal })
-    } while (countKeys() > before)
   }
 
   #reportedStates(): States {

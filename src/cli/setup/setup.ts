@@ -192,7 +192,13 @@ async function reportOthers(
   stdout.write(`${paint(stdout, `Asterisk is connected.${sharing}`, 'green')}\n`)
   for (const alarm of alarms)
     stdout.write(`${agreed ? `note: ${alarm}` : paint(stdout, `alarm: ${alarm}`, 'red')}\n`)
-  const isBlocked = alarms.some((alarm) => alarm.includes('firewall'))
-  for (const note of isBlocked && isFreepbx ? [firewallRemedy, ...notes] : notes)
+  const needsRemedy = isFreepbx && (await isBehindFirewall(client))
+  for (const note of needsRemedy ? [firewallRemedy, ...notes] : notes)
     stdout.write(`note: ${note}\n`)
+}
+
+async function isBehindFirewall(client: ControlClient): Promise<boolean> {
+  const members = await client.members().catch(() => [])
+  const alarms = members.flatMap(({ alarmDetails = [] }) => alarmDetails)
+  return alarms.some(({ cause }) => cause === 'firewall')
 }
