@@ -13,11 +13,16 @@ export interface CliResult {
   readonly err: string
 }
 
-/** Runs a command line in this process. */
-export async function cli(args: readonly string[], input = ''): Promise<CliResult> {
+/** Runs a command line in this process. With `isTTY`, a person types the input. */
+export async function cli(
+  args: readonly string[],
+  input = '',
+  { isTTY = false } = {},
+): Promise<CliResult> {
   const [stdout, stderr] = [new PassThrough(), new PassThrough()]
   const written = Promise.all([text(stdout), text(stderr)])
-  const code = await run(args, { env: {}, stdin: Readable.from([input]), stdout, stderr })
+  const stdin = Object.assign(Readable.from([input]), { isTTY })
+  const code = await run(args, { env: {}, stdin, stdout, stderr })
   stdout.end()
   stderr.end()
   const [out, err] = await written

@@ -173,3 +173,38 @@ test('the first invite makes the key, and its line brings name, key, addresses a
     peer: [...joined.peer, expect.stringContaining('/ip4/127.0.0.1/')],
   })
 })
+
+test('join warns of the values and deletions that a server brings along', async (t) => {
+  const { config, data, flags, read } = server('[general]\ncluster = trial\n')
+  const node = await startNode(data, ['--config', config])
+  t.onTestFinished(async () => void (await node.stop('SIGKILL')))
+  const db = (...args: string[]) => cli(['db', ...args, '--data-dir', data])
+  const decline = () => cli(['join', line, ...flags], 'n\n', { isTTY: true })
+
+  await db('put', 'desk', '1', 'x')
+  await db('del', 'desk', '1')
+  expect((await decline()).err).toContain('brings 0 lasting values and 1 deletion to')
+
+  await db('put', 'desk', '2', 'x')
+  expect((await decline()).err).toContain('brings 1 lasting value and 1 deletion to')
+  expect(read().cluster).toBe('trial')
+
+  await node.stop()
+  const { code, err } = await cli(['join', line, ...flags])
+  expect(code).toBe(0)
+  expect(err).toContain('brings any lasting values and deletions in its store')
+  expect(err).toContain(`mv ${data}/store ${data}/store.$(date +%s)`)
+
+  // Name and key stay the same now, and then only the key changes.
+  expect((await cli(['join', line, ...flags])).err).toBe('')
+  const rekeyed = lineOf({ ...invitation, keys: [new Uint8Array(32).fill(8)] })
+  expect((await cli(['join', rekeyed, ...flags])).err).toContain('brings any lasting values')
+})
+
+test('join does not warn on a server that holds no lasting value', async (t) => {
+  const { data, flags } = server()
+  const node = await startNode(data)
+  t.onTestFinished(async () => void (await node.stop('SIGKILL')))
+
+  expect(await cli(['join', line, ...flags])).toMatchObject({ code: 0, err: '' })
+})

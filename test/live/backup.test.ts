@@ -156,3 +156,24 @@ test.runIf(has('root', 'ip', 'unshare', 'mount', 'tar'))(
     ).toBe('1\nINUSE\n2 new, 0 old\n')
   },
 )
+
+test.runIf(has('root', 'ip', 'unshare', 'mount'))(
+  'a server that begins empty deletes nothing in its new cluster, and one that merges does',
+  async (t) => {
+    const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
+    const [production, trial] = machines as [Machine, Machine]
+    await production.run(`lampfield keygen /etc/lampfield/cluster.key
+printf '[general]\\ncluster = office\\nkey_file = cluster.key\\n' >/etc/lampfield/lampfield.conf
+systemctl start lampfield; lampfield db put desk 1 real; lampfield db put desk 2 real`)
+    await trial.run('systemctl start lampfield; lampfield db put desk 1 x; lampfield db del desk 1')
+    const invitation = await production.run('lampfield invite')
+
+    const beginEmpty = example('backup.md', 'lampfield join')
+    await trial.run(`{ ${beginEmpty} } <<<'${invitation}'; systemctl start lampfield`)
+    await trial.shows({ 'desk/1': 'real', 'desk/2': 'real' })
+
+    await trial.run(`systemctl stop lampfield; cd /var/lib/lampfield
+rm -r store; mv store.* store; systemctl start lampfield`)
+    await production.shows({ 'desk/2': 'real' })
+  },
+)

@@ -18,9 +18,10 @@ import {
   readConfiguration,
   systemConfFile,
 } from '../configuration/configuration.ts'
-import type { Terminal } from '../terminal.ts'
+import { warn, type Terminal } from '../terminal.ts'
 import { writeClusterConf } from './cluster-conf.ts'
 import { hasLine, lineOf, readInvitation, type Invitation } from './invitation.ts'
+import { lastingDataWarning } from './lasting-data.ts'
 
 /** One address that answers is enough. A few more help when the inviting server is down. */
 const peersMax = 8
@@ -84,7 +85,7 @@ export async function join(call: Call): Promise<boolean> {
   const invitation = readInvitation(
     args.length > 0 && args[0] !== '-' ? args.join('') : await readLine(terminal),
   )
-  const { keyFile: keys } = readConfiguration(options, terminal.env).settings.general
+  const { keyFile: keys, cluster } = readConfiguration(options, terminal.env).settings.general
   const isAnother =
     keys?.every((key) => !invitation.keys.some((invited) => isDeepStrictEqual(invited, key))) ===
     true
@@ -97,6 +98,12 @@ export async function join(call: Call): Promise<boolean> {
     ))
   )
     return false
+
+  const running = await client.node().catch(() => undefined)
+  const changesKey = isAnother || !(running?.keyed ?? keys !== undefined)
+  const changesName = (running?.cluster ?? cluster) !== invitation.cluster
+  if ((changesKey || changesName) && !(await acceptsMerge(call, invitation))) return false
+
   for (const sentence of write(call, invitation)) say(sentence)
   if (!(await restart(call, invitation))) {
     say('Restart the node now. "lampfield check" then says whom it met, or why not.')
@@ -111,6 +118,19 @@ export async function join(call: Call): Promise<boolean> {
   }
   return met.length > 0
 }
+
+/** Warns of the data that this node brings along. Only a person at a terminal is asked. */
+async function acceptsMerge(call: Call, { cluster }: Invitation): Promise<boolean> {
+  const warning = await lastingDataWarning(call.client, { cluster, isService: isUsual(call) })
+  if (warning === undefined) return true
+
+  warn(call.terminal, warning)
+  return call.terminal.stdin.isTTY !== true || agrees(call, 'Join with this data?')
+}
+
+/** Whether the command is about the files of the service. */
+const isUsual = ({ options, terminal }: Call): boolean =>
+  options['dataDir'] === undefined && configurationFile(options, terminal.env) === systemConfFile
 
 const isOther = ({ status }: Member): boolean => status === 'alive' || status === 'suspect'
 const namesOf = (members: readonly Member[]): string => members.map(({ name }) => name).join(', ')
@@ -181,21 +201,17 @@ async function agrees(
 }
 
 /** Restarts the node if it is that of the service. Resolves with false if a person must do so. */
-async function restart(
-  { options, terminal, client }: Call,
-  { cluster }: Invitation,
-): Promise<boolean> {
+async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
+  const { client } = call
   const systemctl = async (...args: readonly string[]): Promise<string> =>
     (await promisify(execFile)('systemctl', args)).stdout
   const service = await systemctl('show', '--property=LoadState,MainPID', 'lampfield').catch(
     () => '',
   )
   const running = await client.node().catch(() => undefined)
-  const isUsual =
-    options['dataDir'] === undefined && configurationFile(options, terminal.env) === systemConfFile
   if (
     running === undefined
-      ? !(isUsual && service.includes('LoadState=loaded'))
+      ? !(isUsual(call) && service.includes('LoadState=loaded'))
       : !service.includes(`MainPID=${running.pid}\n`)
   )
     return false

@@ -24,7 +24,11 @@ export function channelRoutes(app: App, { node, history }: Sources): void {
   app.get(
     '/channels',
     about('listChannels', 'The kinds of state that are shared', listOf(schemas.Channel)),
-    () => node.channels().filter((view) => isListed(node, view.channel)),
+    // "lampfield join" must also learn of a channel that has only deletions left.
+    () =>
+      node
+        .channels()
+        .filter(({ channel, deletions = 0 }) => deletions > 0 || isListed(node, channel)),
   )
 
   const search = {
