@@ -470,9 +470,11 @@ function program(text: string, directory: string): string {
  */
 function defaultDataDirectory(): string {
   const ofService = process.env['STATE_DIRECTORY'] ?? '/var/lib/lampfield'
-  return process.getuid?.() === 0 || existsSync(ofService)
-    ? ofService
-    : join(homedir(), '.local/state/lampfield')
+  return process.getuid?.() === 0 || existsSync(ofService) ? ofService : userDataDirectory()
+}
+
+export function userDataDirectory(): string {
+  return join(homedir(), '.local/state/lampfield')
 }
 
 /** The classes of POSIX, as JavaScript writes them between brackets. Letters match in any case. */

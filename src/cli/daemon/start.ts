@@ -25,6 +25,7 @@ import {
 } from '../configuration/configuration.ts'
 import { AlarmHook } from './alarm-hook.ts'
 import { ChangeHook } from './change-hook.ts'
+import { nextSteps, withOwnNodeCommand } from './first-steps.ts'
 import { HookRunner } from './hook-runner.ts'
 import { createLogger } from './log.ts'
 import { explainOwnership } from './ownership.ts'
@@ -49,12 +50,12 @@ const liveSettings = /^(peer|http|http_(read_)?token_file|page_url|log_level|hin
 export async function runNode(flags: Flags, terminal: Terminal, version: string): Promise<void> {
   const read = (): Configuration => readConfiguration(flags, terminal.env)
   const configuration = read()
-  if (configuration.faults.length > 0) throw faultsError(configuration)
-  const service = new Service(
-    configuration,
-    createLogger(configuration.settings.general, terminal),
-    version,
-  )
+  const explained = (error: unknown): unknown =>
+    withOwnNodeCommand(error, configuration, flags, terminal.env)
+  if (configuration.faults.length > 0) throw explained(faultsError(configuration))
+
+  const logger = createLogger(configuration.settings.general, terminal)
+  const service = new Service(configuration, logger, version)
   const stopping = new AbortController()
   const stop = (signal: NodeJS.Signals): void => {
     // The second Ctrl-C does not wait.
@@ -69,10 +70,12 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
   )
   try {
     await service.start(stopping.signal)
+    if (terminal.stdout.isTTY === true)
+      for (const sentence of nextSteps(configuration, flags, terminal.env)) logger.info(sentence)
     if (!stopping.signal.aborted) await once(stopping.signal, 'abort')
   } catch (error) {
     if (!stopping.signal.aborted)
-      throw explainOwnership(error, configuration.settings.general.dataDir)
+      throw explained(explainOwnership(error, configuration.settings.general.dataDir))
   } finally {
     // systemd sends SIGUSR2 for a restart.
     await service.stop(stopping.signal.reason === 'SIGUSR2')
