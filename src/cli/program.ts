@@ -70,9 +70,18 @@ export const commands: readonly Command[] = [
   {
     usage: 'demo',
     help: 'Shows three nodes on this machine that discover each other, replicate a state, and recover from a crash and a network partition. It leaves nothing behind.',
-    async run({ terminal }) {
-      const { runDemo } = await import('./commands/demo.ts')
-      return runDemo(terminal)
+    options: {
+      '--web':
+        'keep them running with a simulated office and their pages, until Ctrl-C. Keys partition, heal, kill and restart a server',
+    },
+    async run({ options, terminal }) {
+      if (options['web'] !== undefined) {
+        const { runWebDemo } = await import('./demo/web.ts')
+        return runWebDemo(terminal)
+      }
+
+      const { runStory } = await import('./demo/story.ts')
+      return runStory(terminal)
     },
   },
   ...queries,

@@ -6,7 +6,7 @@ import { beforeAll, expect, test as anyTest } from 'vitest'
 import { has } from '../machine.ts'
 import { example, root } from '../manual/pages.ts'
 
-const test = anyTest.runIf(has('root', 'unshare', 'ip', 'mount', 'curl'))
+const test = anyTest.runIf(has('root', 'unshare', 'ip', 'mount', 'curl', 'script', 'setpriv'))
 /** Inside the package, so that examples can import it by its name. */
 const scratch = join(root, '.artifacts', 'readme')
 
@@ -55,25 +55,66 @@ beforeAll(() => {
 })
 
 test('the first command runs a node, and the demo tells its story', () => {
-  const [start, tests, demo, bench] = example('README.md', 'npm start').split('\n')
-  expect([start, tests]).toEqual([
-    expect.stringMatching(/^npm ci && npm start /),
-    expect.stringMatching(/^npm ci && npm test /),
-  ])
+  const [install, start, tests, demo, web, bench] = example('README.md', 'npm start').split('\n')
+  expect(install).toMatch(/^npm ci /)
+  expect(tests).toMatch(/^npm test /)
+  // demo.test.ts runs it.
+  expect(web).toMatch(/^npx lampfield demo --web /)
   // bench.test.ts runs it.
   expect(bench).toMatch(/^npm run bench /)
-  const output = run(`npm start >/mnt/log 2>&1 &
+  const output = run(`{ ${start}
+} >/mnt/log 2>&1 &
 until grep 'joined the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
 ${demo}`)
   expect(output).toContain('joined the cluster lampfield')
   const withoutTimes = (text: string): string => text.replaceAll(/ *(\(.*\))?$/gm, '')
-  expect(withoutTimes(output)).toContain(withoutTimes(example('README.md', 'is killed')))
+  expect(withoutTimes(output)).toContain(withoutTimes(example('README.md', 'Both sides')))
   expect(output).not.toContain('INVALID')
   expect(output).toContain('8. pbx3 is connected again')
+  expect(output).toMatch(/(pbx\d ● RINGINUSE, Bob +){3}/)
   // Closing its terminal must not leave its nodes behind.
   expect(
     run('TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home'),
   ).toBe('')
+})
+
+test('two nodes by hand share a lamp, and one serves the page', () => {
+  const output = run(`${example('README.md', 'two nodes by hand')}
+curl -fsS http://127.0.0.1:8090/`)
+
+  expect(output).toMatch(/^INUSE$/m)
+  expect(output).toContain('<title>Lampfield')
+})
+
+test('in a terminal, the start prints commands that add a node and open the page', () => {
+  const output = run(`script -qfec 'npm start' /mnt/log </dev/null >/dev/null &
+until grep -q 'open the page' /mnt/log; do kill -0 $!; sleep 0.2; done
+printed() { grep "$1" /mnt/log | grep -o 'npm start -- [[:print:]]*'; }
+eval "$(printed 'second node')" >/dev/null &
+until lampfield check --others 1; do sleep 0.5; done
+kill "$(curl -s --unix-socket /var/lib/lampfield/control.sock http://localhost/api/v1/node | grep -oP '"pid":\\K\\d+')"
+wait %1
+eval "$(printed 'open the page')" >/dev/null &
+until curl -fs http://127.0.0.1:8090/; do kill -0 $!; sleep 0.5; done`)
+
+  expect(output).toMatch(/^second .* agrees$/m)
+  expect(output).toContain('<title>Lampfield')
+})
+
+test.for([
+  ['only its data', 'true'],
+  ['also a key', "printf '[general]\\nkey_file = cluster.key\\n' >lampfield.conf"],
+])('beside a service with %s, a user gets a start command that works', ([, configure]) => {
+  const output = run(`mkdir -m 700 /var/lib/lampfield
+mkdir -p /etc/lampfield
+(cd /etc/lampfield; lampfield keygen cluster.key; ${configure})
+chown nobody /mnt/home
+user() { setpriv --reuid nobody --regid nogroup --clear-groups bash -c "$1"; }
+command=$(user 'npm start' 2>&1 | grep -o 'npm start -- .*')
+user "$command" >/mnt/log 2>&1 &
+until grep 'listens on' /mnt/log; do kill -0 $!; sleep 0.2; done`)
+
+  expect(output).toContain('this node listens on')
 })
 
 test('two nodes on one machine converge as described', () => {
