@@ -10,6 +10,7 @@ import type { Log } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { apiRoot, apiVersion } from './client/client.ts'
 import { metricsRoute } from './metrics/metrics.ts'
+import { acceptBodies } from './request-body.ts'
 import { channelRoutes } from './routes/channels.ts'
 import { bulkRoutes, databaseRoutes } from './routes/database.ts'
 import { deviceStateRoutes } from './routes/device-states.ts'
@@ -117,15 +118,7 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
     }),
   })
   app.setSerializerCompiler(() => JSON.stringify)
-  // As in Asterisk, parameters can be in the query or in the body.
-  app.addContentTypeParser(
-    'application/x-www-form-urlencoded',
-    { parseAs: 'string' },
-    async (_request: unknown, body: string) => Object.fromEntries(new URLSearchParams(body)),
-  )
-  app.addHook('preValidation', async (request) => {
-    request.query = { ...(request.body as object | undefined), ...(request.query as object) }
-  })
+  acceptBodies(app)
   const headers = {
     'lampfield-api': apiVersion,
     'lampfield-version': version,

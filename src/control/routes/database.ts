@@ -3,6 +3,7 @@
  * function CURL.
  */
 import { PassThrough, type Readable } from 'node:stream'
+import type { FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
 import type { Node, SetOptions } from '../../cluster/node.ts'
 import { forwardings } from '../../model/database.ts'
@@ -60,7 +61,10 @@ export function databaseRoutes(app: App, { node }: Sources): void {
   )
   app.put(
     path,
-    does('putValue', 'Sets the shared value of a key on all servers', written),
+    {
+      ...does('putValue', 'Sets the shared value of a key on all servers', written),
+      preValidation: async (request: FastifyRequest) => preventValueCoercion(request),
+    },
     async ({ params, query }, reply) => {
       await put(node, params['*'], query.value, { ttlMs: query.ttlMs })
       return reply.code(204).send(null)
@@ -98,7 +102,15 @@ export function databaseRoutes(app: App, { node }: Sources): void {
   ).schema
   app.post(
     '/db/*',
-    { schema: { ...write, response: { ...write.response, ...plain('`ok`') } } },
+    {
+      schema: { ...write, response: { ...write.response, ...plain('`ok`') } },
+      preValidation: async (request: FastifyRequest) => {
+        // Here null deletes the key, as an empty value does.
+        if (valueIn(request.body) === null)
+          request.query = { value: '', ...(request.query as object) }
+        preventValueCoercion(request)
+      },
+    },
     async ({ params, query }, reply) => {
       await (query.value === ''
         ? node.unset(channel, params['*'])
@@ -122,7 +134,8 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
   const body = Type.Object({ values: Type.Array(DatabaseValue, { maxItems: importLimits.values }) })
   const upload = {
     bodyLimit: importLimits.requestBytes,
-    preValidation: async (request: { readonly body: unknown }) => preventCoercion(request.body),
+    preValidation: async (request: { readonly body: unknown }) =>
+      preventImportCoercion(request.body),
   }
   const summary =
     'Sets many shared values on all servers, or none if one is refused. It skips expired ones and the family CF'
@@ -172,20 +185,32 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
   )
 }
 
+const valueIn = (fields: unknown): unknown => (fields as { value?: unknown } | undefined)?.value
+
 /**
- * The validator converts what is not a string. It would store null as an empty value and a long
- * number rounded, and read the null that many clients send for "no expiry" as the year 1970.
+ * The validator converts what is not a string, also inside an array. It would store null as an
+ * empty value, and a long number rounded.
  */
-function preventCoercion(body: unknown): void {
+function wouldBeAltered(value: unknown): boolean {
+  const item: unknown = Array.isArray(value) ? value[0] : value
+  const isRounded = typeof item === 'number' && Math.abs(item) > Number.MAX_SAFE_INTEGER
+  return item === null || isRounded
+}
+
+function preventValueCoercion({ query, body }: FastifyRequest): void {
+  if (wouldBeAltered(valueIn(query) ?? valueIn(body)))
+    throw invalid('the value is null or a long number: send it as a string')
+}
+
+function preventImportCoercion(body: unknown): void {
   const { values } = (body ?? {}) as { readonly values?: unknown }
   if (!Array.isArray(values)) return
 
   for (const [at, item] of (values as (Record<string, unknown> | null)[]).entries()) {
+    // The validator would read the null that many clients send for "no expiry" as the year 1970.
     if (item?.['expiresAt'] === null) delete item['expiresAt']
 
-    const value = item?.['value']
-    const isRounded = typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER
-    if (value === null || isRounded)
+    if (wouldBeAltered(valueIn(item)))
       throw invalid(`nothing was imported, because of value ${at + 1}: send it as a string`)
   }
 }
