@@ -1,5 +1,7 @@
 /** Whole clusters in one process: real nodes on virtual servers. */
+import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Identity } from '../cluster/network/identity.ts'
 import { createNode, type Node, type StartOptions } from '../cluster/node.ts'
 import type { NodeOptions } from '../cluster/options.ts'
@@ -7,6 +9,12 @@ import type { Storage } from '../cluster/storage/storage.ts'
 import { seededRandom, VirtualClock } from './virtual-clock.ts'
 import { VirtualLan } from './virtual-lan.ts'
 import { VirtualNetwork } from './virtual-network.ts'
+
+/** The virtual time that a call of a node may take. */
+const callMaxMs = 10_000
+
+/** The real time that it gets after that, because virtual time does not wait for real I/O. */
+const realWorkMaxMs = 2000
 
 /**
  * The entity ID of a virtual server by its number, from 1.
@@ -23,8 +31,9 @@ export const entityIdOf = (number: number): string =>
 
 /**
  * A cluster in one process and in virtual time: real nodes on a virtual network. Time passes only
- * when the test advances it, so hours pass in milliseconds. Servers are named `server1`, `server2`
- * and so on. The same seed gives the same run.
+ * when the test advances it, and costs only the work that the nodes do meanwhile: an idle hour of
+ * two nodes takes about 3 seconds. Servers are named `server1`, `server2` and so on. The same seed
+ * gives the same run.
  *
  * @example
  * ```ts
@@ -34,10 +43,10 @@ export const entityIdOf = (number: number): string =>
  * const [a, b] = await cluster.add(2)
  * await cluster.settle()
  * await a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
- * console.log(await cluster.until(() => b!.node.get('device_state', 'PJSIP/alice') === 'INUSE', 1000))
+ * await cluster.waitFor(() => b!.node.get('device_state', 'PJSIP/alice') === 'INUSE', 1000)
  *
  * cluster.hub.partition(['server1'], ['server2'])
- * await cluster.until(() => b!.node.get('device_state', 'PJSIP/alice') === undefined, 30_000)
+ * await cluster.waitFor(() => b!.node.get('device_state', 'PJSIP/alice') === undefined)
  * ```
  */
 export class VirtualCluster {
@@ -72,8 +81,18 @@ export class VirtualCluster {
   }
 
   /**
-   * Lets time pass until the condition holds. Returns how long it took, or undefined when it did
-   * not hold within the limit.
+   * Lets time pass until the condition holds. If it does not hold within the limit, this rejects
+   * with an `AssertionError` that quotes the condition.
+   */
+  async waitFor(condition: () => boolean, limitMs = 10_000): Promise<void> {
+    const tookMs = await this.until(condition, limitMs)
+    if (tookMs === undefined)
+      assert.fail(`this did not hold within ${limitMs} ms of virtual time: ${String(condition)}`)
+  }
+
+  /**
+   * Measures how long it takes until the condition holds. Returns 0 if it holds already, and
+   * undefined if it did not hold within the limit. To assert a condition, use `waitFor`.
    */
   async until(condition: () => boolean, limitMs: number, stepMs = 1): Promise<number | undefined> {
     const startMs = this.clock.now()
@@ -84,7 +103,7 @@ export class VirtualCluster {
     return this.clock.now() - startMs
   }
 
-  /** Lets time pass until all running nodes see each other alive. */
+  /** Lets time pass until all running nodes see each other alive. Returns the same as `until`. */
   async settle(limitMs = 10_000): Promise<number | undefined> {
     const areSettled = (): boolean => {
       const running = this.servers.filter(({ node }) => node.status === 'running')
@@ -93,13 +112,29 @@ export class VirtualCluster {
     return this.until(areSettled, limitMs, 10)
   }
 
-  /** Lets time pass until a promise of a node is settled, for at most 10 seconds. */
+  /**
+   * Lets time pass until a promise of a node is settled. If it is still pending after 10 seconds,
+   * and after 2 real seconds for real I/O, this rejects with an `AssertionError`.
+   */
   async letRun<Result>(promise: Promise<Result>): Promise<Result> {
     let isSettled = false
     const settle = (): void => void (isSettled = true)
     promise.then(settle, settle)
-    await this.until(() => isSettled, 10_000)
-    return promise
+    await this.until(() => isSettled, callMaxMs)
+    return isSettled ? promise : awaitRealWork(promise)
+  }
+}
+
+async function awaitRealWork<Result>(promise: Promise<Result>): Promise<Result> {
+  const finished = new AbortController()
+  const timeout = sleep(realWorkMaxMs, undefined, { signal: finished.signal }).then(() =>
+    assert.fail(`the promise is still pending after ${callMaxMs} ms of virtual time`),
+  )
+
+  try {
+    return await Promise.race([promise, timeout])
+  } finally {
+    finished.abort()
   }
 }
 

@@ -135,6 +135,6 @@ cat /mnt/log`)
 })
 
 test('the example of virtual time runs', () => {
-  writeFileSync(join(scratch, 'virtual.ts'), example('library.md', 'VirtualCluster'))
-  expect(run('npx tsx .artifacts/readme/virtual.ts')).toMatch(/^\d+\n\d+\n$/)
+  writeFileSync(join(scratch, 'online.test.ts'), example('library.md', 'VirtualCluster'))
+  expect(run('npx tsx --test .artifacts/readme/online.test.ts')).toMatch(/ pass 1$/m)
 })

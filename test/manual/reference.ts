@@ -100,6 +100,9 @@ export function httpPage({ paths }: any): string {
     wrap(`A node serves these routes at the address of its setting \`http\`: see [Monitoring](../monitoring.md#the-page). Any address but loopback
       needs the token, as a bearer token or as the password. Parameters are in the query or in the body. Names and shapes follow the REST
       interface of Asterisk, and \`/api/v1/openapi.json\` of a running node describes every answer.`),
+    wrap(`A body is JSON or form data, in UTF-8 or in the \`charset\` of its \`Content-Type\`. A body that is declared as Latin-1 but is valid
+      UTF-8 is read as UTF-8. An empty body, and \`null\` for an optional parameter, are the same as none. Send a shared value as a string:
+      a number that would be rounded is refused.`),
     table(['route', 'meaning', 'parameters'], routes),
   )
 }
@@ -192,7 +195,12 @@ const isPublic = (member: ts.NamedDeclaration): boolean =>
 function describe(declaration: Declaration, index: number, all: readonly Declaration[]): string[] {
   const title = isOverload(declaration, index, all) ? '' : `### ${code(declaration.name.text)}`
   if (!ts.isClassDeclaration(declaration) && !ts.isInterfaceDeclaration(declaration))
-    return [title, wrap(code(signatureOf(declaration))), wrap(commentOf(declaration))]
+    return [
+      title,
+      wrap(code(signatureOf(declaration))),
+      wrap(commentOf(declaration)),
+      alternativesOf(declaration).join('\n'),
+    ]
   const members = [...declaration.members].filter(isCallable).filter(isPublic)
   const head = declaration
     .getSourceFile()
@@ -205,6 +213,20 @@ function describe(declaration: Declaration, index: number, all: readonly Declara
       .map((member) => wrap(`${code(signatureOf(member))} ${commentOf(member)}`, '- '))
       .join('\n'),
   ]
+}
+
+/** The members of a union that have a comment, as the items of a list. */
+function alternativesOf(declaration: ts.Node): string[] {
+  if (!ts.isTypeAliasDeclaration(declaration) || !ts.isUnionTypeNode(declaration.type)) return []
+
+  const { text } = declaration.getSourceFile()
+  const { pos, types } = declaration.type
+  return types.flatMap((member, index) => {
+    // The comment is before the bar, so TypeScript does not attach it to the member.
+    const before = text.slice(types[index - 1]?.end ?? pos, member.getStart())
+    const comment = /\/\*\*([^]*?)\*\//.exec(before)?.[1]?.replaceAll(/^ *\*/gm, '')
+    return comment === undefined ? [] : wrap(`${code(signatureOf(member))} ${plain(comment)}`, '- ')
+  })
 }
 
 /** A declaration without its body. A constant without a type keeps its value. */
