@@ -1,0 +1,85 @@
+/**
+ * Writes the licence notices of all libraries that are bundled into the program and its page. The
+ * npm package and the Debian package both include this file. Its path is the only argument.
+ */
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { build } from 'esbuild'
+
+interface Manifest {
+  readonly name: string
+  readonly version: string
+  /** An SPDX expression, such as `Apache-2.0 OR MIT`. */
+  readonly license: string
+  readonly author?: string | { readonly name: string }
+}
+
+const root = join(import.meta.dirname, '../..')
+const read = (path: string): string => readFileSync(join(root, path), 'utf8').trim()
+const section = (heading: string, text: string): string =>
+  `${'='.repeat(80)}\n${heading}\n\n${text}\n`
+
+/** The compiled part of classic-level contains these libraries, which the bundler does not see. */
+const compiled = {
+  LevelDB: 'node_modules/classic-level/deps/leveldb/leveldb-1.20/LICENSE',
+  Snappy: 'node_modules/classic-level/deps/snappy/snappy/COPYING',
+}
+
+/** The terms for libraries that only name their licence. Of several, the first one is chosen. */
+const standardTerms = {
+  // The paragraphs after the title and the copyright.
+  MIT: read('LICENSE').split('\n\n').slice(2).join('\n\n'),
+  'Apache-2.0': read('node_modules/typescript/LICENSE.txt'),
+}
+
+/** A shorter licence file only refers to its terms. The ISC licence has some 730 characters. */
+const termsMinCharacters = 650
+
+async function bundledDirectories(): Promise<string[]> {
+  const { metafile } = await build({
+    absWorkingDir: root,
+    entryPoints: ['src/cli/main.ts', 'src/control/page/main.tsx'],
+    bundle: true,
+    platform: 'node',
+    format: 'esm',
+    outdir: 'dist',
+    write: false,
+    metafile: true,
+  })
+  const directories = Object.keys(metafile.inputs).flatMap(
+    (path) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path) ?? [],
+  )
+  return [...new Set(directories)]
+}
+
+function noticeOf(directory: string): string {
+  const manifest = JSON.parse(read(join(directory, 'package.json'))) as Manifest
+  const heading = `${manifest.name} ${manifest.version} (${manifest.license})`
+  const own = readdirSync(join(root, directory))
+    .filter((name) => /^(licen[cs]e|copying|notice)/i.test(name))
+    .map((name) => read(join(directory, name)))
+    .join('\n\n')
+
+  if (own.length >= termsMinCharacters) return section(heading, own)
+  return section(heading, `${own || copyrightOf(manifest)}\n\n${standardTermsOf(manifest)}`)
+}
+
+function copyrightOf({ name, author }: Manifest): string {
+  const holder = typeof author === 'object' ? author.name : author
+  return `Copyright (c) ${holder || `the authors of ${name}`}`
+}
+
+function standardTermsOf({ name, license }: Manifest): string {
+  const offered = license.split(' OR ')
+  const [, terms] = Object.entries(standardTerms).find(([id]) => offered.includes(id)) ?? []
+  if (terms === undefined)
+    throw new Error(`${name} has no text of its licence ${license}: add it to standardTerms`)
+  return terms
+}
+
+const notices = new Set([
+  ...(await bundledDirectories()).map(noticeOf).sort(),
+  ...Object.entries(compiled).map(([name, path]) => section(name, read(path))),
+])
+const introduction = 'Lampfield includes the following libraries, each under its own licence.\n'
+writeFileSync(process.argv[2]!, [introduction, ...notices].join('\n'))
