@@ -6,6 +6,7 @@ const rooms = {
   control: ['cluster', 'model'],
   asterisk: ['cluster', 'model'],
   cli: ['control', 'asterisk', 'cluster', 'model'],
+  packaging: [],
 }
 
 /**
@@ -20,6 +21,9 @@ const owners = {
   cluster: '(yjs|lib0|libp2p|@libp2p|@chainsafe|@multiformats|it-[a-z-]+|classic-level)',
   control: '(fastify|@fastify|@sinclair|typebox|prom-client)',
 }
+
+/** The packages of the comparison with other products, which need not be installed. */
+const compared = Object.keys(require('./bench/package.json').devDependencies)
 
 const path = (names) => `^src/(${names.join('|')})/`
 const error = (name, from, to) => ({ name, severity: 'error', from, to })
@@ -63,17 +67,21 @@ module.exports = {
     // install them.
     error(
       'no-dev-dependency',
-      { path: '^src/', pathNot: '^src/(cli|control|asterisk)/' },
+      { path: '^src/', pathNot: '^src/(cli|control|asterisk|packaging)/' },
       { dependencyTypes: ['npm-dev'] },
     ),
     error(
       'no-undeclared-dependency',
       {},
-      { dependencyTypes: ['npm-no-pkg', 'npm-unknown', 'unknown', 'undetermined'] },
+      {
+        dependencyTypes: ['npm-no-pkg', 'npm-unknown', 'unknown', 'undetermined'],
+        pathNot: `^(${compared.join('|')})(/|$)`,
+      },
     ),
   ],
   options: {
     doNotFollow: { path: 'node_modules' },
+    combinedDependencies: true,
     tsPreCompilationDeps: true,
     tsConfig: { fileName: 'tsconfig.json' },
     enhancedResolveOptions: {

@@ -5,7 +5,8 @@ import { resolve } from 'node:path'
 import { build } from 'esbuild'
 
 const cache = `${process.cwd()}/node_modules/.cache/lampfield-bench`
-export const workerFile: string = `${cache}/worker.mjs`
+/** From here the worker finds the packages of both `bench/package.json` and `package.json`. */
+export const workerFile: string = `${process.cwd()}/bench/node_modules/.cache/worker.mjs`
 
 /** What the built file of a checkout exports. */
 export type Built = typeof import('lampfield') &

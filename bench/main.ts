@@ -3,13 +3,14 @@
  * this folder.
  */
 import { spawn, spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { buildLampfield } from './build.ts'
 import { killGroup } from './host.ts'
 import { git, readOptions, refuse } from './options.ts'
 import { products } from './products.ts'
+import { installCommandsOf } from './products/product.ts'
 import {
   dataOf,
   leftOutOf,
@@ -95,12 +96,9 @@ function runJob(
 /** The products that are installed. The others are left out of the result. */
 function installed({ leftOut }: Result): string[] {
   return options.products.filter((name) => {
-    const missing = Object.entries(products[name]!.files ?? {}).flatMap(([file, debianPackage]) =>
-      existsSync(file) ? [] : debianPackage,
-    )
-    if (missing.length > 0)
-      leftOut.set(name, `it is not installed (apt install ${missing.join(' ')})`)
-    return missing.length === 0
+    const commands = installCommandsOf(products[name]!)
+    if (commands.length > 0) leftOut.set(name, `it is not installed (${commands.join(' && ')})`)
+    return commands.length === 0
   })
 }
 

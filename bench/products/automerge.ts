@@ -1,16 +1,20 @@
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:https'
-import type { DocHandle, PeerId } from '@automerge/automerge-repo'
 import type { Product } from './product.ts'
 
 const port = 3030
 
 type States = Record<string, string>
 
+interface Change {
+  readonly patches: readonly { readonly path: readonly unknown[] }[]
+}
+
 /** One document, through a repository that all others synchronise with. */
 export const automerge: Product = {
   encryption: 'TLS',
   keeper: 'every node',
+  packages: ['@automerge/automerge-repo', '@automerge/automerge-repo-network-websocket'],
   takesBursts: true,
   reportsDeath: false,
   async serve({ address, tls }) {
@@ -22,11 +26,11 @@ export const automerge: Product = {
     const server = createServer({ cert: readFileSync(tls.certificate), key: readFileSync(tls.key) })
     const adapter = new WebSocketServerAdapter(new WebSocketServer({ server }) as never)
     const repository = new Repo({
-      peerId: 'server' as PeerId,
+      peerId: 'server' as never,
       network: [adapter],
       sharePolicy: async () => false,
     })
-    const { url } = repository.create<States>({})
+    const { url } = repository.create({})
     // A participant asks for the address of the document first.
     server.on('request', (_, response) => response.end(url))
     await new Promise<void>((resolve) => void server.listen(port, address, resolve))
@@ -38,18 +42,20 @@ export const automerge: Product = {
     ])
     const url = await (await fetch(`https://${server}:${port}`)).text()
     const repository = new Repo({
-      peerId: `node${number}` as PeerId,
+      peerId: `node${number}` as never,
       network: [new WebSocketClientAdapter(`wss://${server}:${port}`)],
     })
-    const handle: DocHandle<States> = await repository.find<States>(url as never)
-    const show = (key: string): void => seen(key, handle.doc()[key])
-    handle.on('change', ({ patches }) =>
+    const handle = await repository.find(url as never)
+    const states = (): States => handle.doc() as States
+    const show = (key: string): void => seen(key, states()[key])
+    handle.on('change', ({ patches }: Change) =>
       new Set(patches.map(({ path }) => String(path[0]))).forEach(show),
     )
-    Object.keys(handle.doc()).forEach(show)
+    Object.keys(states()).forEach(show)
     return (key, value) =>
-      handle.change((states) => {
-        states[key] = value
+      handle.change((document: unknown) => {
+        const draft = document as States
+        draft[key] = value
       })
   },
 }

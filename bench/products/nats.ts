@@ -8,6 +8,7 @@ export const nats: Product = {
   encryption: 'TLS',
   keeper: 'one server',
   files: { [program]: 'nats-server' },
+  packages: ['nats'],
   takesBursts: true,
   reportsDeath: false,
   serve(place) {

@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 
@@ -46,6 +47,8 @@ export interface Product {
   readonly keeper: string
   /** The files that it needs, each with its Debian package. */
   readonly files?: Readonly<Record<string, string>>
+  /** The packages of `bench/package.json` that it needs. */
+  readonly packages?: readonly string[]
   /** Whether it makes messages of many changes at once by itself. */
   readonly takesBursts: boolean
   /**
@@ -56,6 +59,19 @@ export interface Product {
   /** Starts the server that all participants share. */
   serve?(place: Place): Promise<void>
   join(place: Place, seen: Seen): Promise<Publish>
+}
+
+/** The commands that install what a product lacks on this machine. */
+export function installCommandsOf({ files = {}, packages = [] }: Product): string[] {
+  const debianPackages = Object.entries(files).flatMap(([file, debianPackage]) =>
+    existsSync(file) ? [] : debianPackage,
+  )
+  const hasPackages = packages.every((name) => existsSync(`bench/node_modules/${name}`))
+
+  return [
+    ...(debianPackages.length === 0 ? [] : [`apt install ${debianPackages.join(' ')}`]),
+    ...(hasPackages ? [] : ['npm ci --prefix bench']),
+  ]
 }
 
 /**

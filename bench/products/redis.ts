@@ -8,6 +8,7 @@ export const redis: Product = {
   encryption: 'TLS',
   keeper: 'one server',
   files: { [program]: 'redis-server' },
+  packages: ['@redis/client'],
   takesBursts: true,
   reportsDeath: false,
   serve(place) {
@@ -42,11 +43,12 @@ export const redis: Product = {
     const client = createClient({ url: `rediss://${server}:${port}` })
     const subscriber = client.duplicate()
     await Promise.all([client.connect(), subscriber.connect()])
-    await subscriber.subscribe('changes', (message) => {
+    await subscriber.subscribe('changes', (message: string) => {
       const [key = '', value] = message.split(' ')
       seen(key, value)
     })
-    for (const [key, value] of Object.entries(await client.hGetAll('state'))) seen(key, value)
+    for (const [key, value] of Object.entries<string>(await client.hGetAll('state')))
+      seen(key, value)
     return (key, value) => {
       void client.hSet('state', key, value)
       void client.publish('changes', `${key} ${value}`)

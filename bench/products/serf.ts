@@ -17,6 +17,7 @@ export const serf: Product = {
   encryption: 'AES-GCM',
   keeper: 'none',
   files: { [program]: 'serf' },
+  packages: ['@msgpack/msgpack'],
   takesBursts: true,
   reportsDeath: true,
   async join(place, seen) {

@@ -9,6 +9,7 @@ const port = 1234
 export const yWebsocket: Product = {
   encryption: 'TLS',
   keeper: 'one server',
+  packages: ['y-websocket'],
   takesBursts: true,
   reportsDeath: true,
   async serve({ address, tls }) {

@@ -10,7 +10,7 @@ export const root = join(import.meta.dirname, '../..')
 /** The files with this ending in a folder and below it, from the root. */
 export const filesIn = (folder: string, ending: string): string[] =>
   readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' })
-    .filter((name) => name.endsWith(ending))
+    .filter((name) => name.endsWith(ending) && !name.startsWith('node_modules/'))
     .map((name) => join(folder, name))
 
 export const read = (path: string): string => readFileSync(join(root, path), 'utf8')
