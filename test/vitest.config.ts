@@ -10,6 +10,16 @@ const long = [
   'test/long/**/*.test.ts',
   'test/cluster/**/{simulate,silent-servers,sites,lasting,lasting-cost,convergence,rolling-update}.test.ts',
 ]
+/** Tests that need no more than those of `npm test`, but would make it three times as long. */
+const slow = [
+  'test/bench.test.ts',
+  'test/asterisk/{link,mailboxes,simulate,two-names}.test.ts',
+  'test/cli/{configuration,database,hooks,import,join,losses,messages}.test.ts',
+  'test/cluster/**/{deletions,effort,expiry,library,pairs,slow-reader}.test.ts',
+  'test/control/{connections,database,where}.test.ts',
+  'test/model/registers.test.ts',
+  'test/promises/library.test.ts',
+]
 /** Tests that start other processes, or need the rights of root. */
 const live = ['test/live/**/*.test.ts']
 /** Tests that unpack Debian systems once, and start servers from it. */
@@ -46,7 +56,7 @@ const config: ViteUserConfig = defineConfig({
     maxWorkers: 2,
     sequence: { sequencer: LargestFirst },
     projects: [
-      { extends: true, test: { name: 'virtual', include: virtual, exclude: long } },
+      { extends: true, test: { name: 'virtual', include: virtual, exclude: [...long, ...slow] } },
       // In CI they get only the processor time that real servers leave.
       {
         extends: true,
@@ -57,9 +67,10 @@ const config: ViteUserConfig = defineConfig({
         test: {
           name: 'local',
           include: ['test/**/*.test.ts'],
-          exclude: [...virtual, ...long, ...live, ...pbx],
+          exclude: [...virtual, ...long, ...slow, ...live, ...pbx],
         },
       },
+      { extends: true, test: { name: 'slow', include: slow } },
       // Real processes share two small cores, so one file runs after the other.
       {
         extends: true,

@@ -17,16 +17,37 @@ jobs:
       matrix:
         node: [22, 24]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # Some tests build earlier releases from the history.
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: ${{ matrix.node }}
           cache: npm
       # With CI set, tests that need root or Prometheus would fail. Without it they are skipped, and say so.
       - run: unset CI && npm ci && npm test
+      - run: unset CI && npm run test:slow
+        if: ${{ !cancelled() }}
+      # With these packages, the next steps also check the comparison with other products.
+      - run: npm ci --prefix bench
+        if: ${{ !cancelled() }}
       - run: npm run check
         if: ${{ !cancelled() }}
       - run: npm run lint
         if: ${{ !cancelled() }}
+
+  debian:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci && npm run deb
+      - uses: actions/upload-artifact@v7
+        with:
+          name: debian-package
+          path: lampfield_*.deb
+          if-no-files-found: error
