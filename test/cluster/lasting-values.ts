@@ -7,7 +7,7 @@ import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { ids, LastingOracle, settleMs, type Host, type Write } from './oracle/lasting.ts'
 import { partsOf } from './oracle/server.ts'
-import { libraryOf } from './releases.ts'
+import { libraryOf, type Release } from './releases.ts'
 
 /** It is not on disk, so a restart loses what a node knows of it. */
 const notes = defineChannel({
@@ -34,6 +34,8 @@ class History {
   readonly #oracle: LastingOracle
   /** With a small limit, deletions are forgotten all the time. */
   readonly #deletionsMax: number
+  /** The last server begins with it. */
+  readonly #earlierRelease: Release | undefined
   #relay: VirtualServer | undefined
 
   readonly #actions: readonly Action[] = [
@@ -57,7 +59,9 @@ class History {
   constructor(cluster: VirtualCluster, isVerbose: boolean) {
     this.#cluster = cluster
     this.#isVerbose = isVerbose
-    this.#deletionsMax = this.#pick([0, 2, 10_000])
+    this.#earlierRelease = cluster.random() < 0.3 ? this.#pick(['0.4', '0.5'] as const) : undefined
+    // A copy that release 0.4 has kept lacks its dot, so only the deletion itself defeats it.
+    this.#deletionsMax = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
     const forgetsDeletions = this.#deletionsMax <= 2
     this.#oracle = new LastingOracle(cluster.clock, this.#hosts, { forgetsDeletions }, (...what) =>
       this.#log(...what),
@@ -112,9 +116,9 @@ class History {
     }
 
     const last = this.#hosts.at(-1)!
-    if (cluster.random() < 0.3) {
+    if (this.#earlierRelease !== undefined) {
       await last.server.stop()
-      last.release = this.#pick(['0.4', '0.5'] as const)
+      last.release = this.#earlierRelease
       await this.#start(last, { upgrade: 0 })
     }
     await cluster.pass(1000)
@@ -129,8 +133,8 @@ class History {
     const value = `v${this.#oracle.writes.length}`
     const victim = this.#oracle.shownBy(host, id)
 
-    // Release 0.4 keeps the end of a value to itself.
-    const canEnd = host.release !== '0.4'
+    // Release 0.4 passes a value on without its lifetime.
+    const canEnd = this.#earlierRelease !== '0.4'
     const ttlMs = canEnd ? this.#pick([undefined, undefined, 5000, 30_000]) : undefined
     const binding = canEnd && this.#cluster.random() < 0.15 ? new AbortController() : undefined
     void node.set(...partsOf(id), value, { ttlMs, signal: binding?.signal })
