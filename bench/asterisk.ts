@@ -5,7 +5,7 @@ import type { ManagerMessage } from '../test/pbx/manager.ts'
 import { plain } from '../test/pbx/plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from '../test/pbx/server.ts'
 import { programOf } from './build.ts'
-import { cpuMs } from './cluster.ts'
+import { cpuMs } from './processes.ts'
 import type { Bench, Suite } from './suite.ts'
 
 /** How two Asterisk servers share their states, by the name of the row. */
@@ -138,7 +138,7 @@ async function measure(bench: Bench, way: string, a: PbxServer, b: PbxServer): P
   bench.add('single change (ms)', way, ...times.slice(100))
 
   // In the first run V8 compiles the code, on the same cores.
-  for (let run = 0; run <= 5; run += 1) {
+  for (let run = 0; run <= 3; run += 1) {
     bench.progress(`${way}: 1,000 changes a second`)
     const [startedAt, asteriskMs, nodeMs] = [now(), cpuMs('asterisk'), cpuMs('node')]
     for (let sent = 0; sent < 10_000;) {

@@ -1,7 +1,7 @@
 /** Builds Lampfield as one file with its libraries, because a process starts faster so. */
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, rmSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { basename, dirname, resolve } from 'node:path'
 import { build } from 'esbuild'
 
 const cache = `${process.cwd()}/node_modules/.cache/lampfield-bench`
@@ -14,7 +14,7 @@ export type Built = typeof import('lampfield') &
 
 /**
  * `source` is the directory of a checkout, or a git revision. Returns the built file. The program
- * lies beside it: see `programOf`.
+ * is split as by `npm run build:program`, so that a daemon loads the same code as an installed one.
  */
 export async function buildLampfield(source: string, name: string): Promise<string> {
   const checkout = existsSync(`${source}/src`) ? source : unpack(source)
@@ -26,9 +26,10 @@ export async function buildLampfield(source: string, name: string): Promise<stri
   const contents = ['index', 'testing', 'control/server']
     .map((file) => `export * from './src/${file}.ts'`)
     .join('\n')
+  const outdir = dirname(programOf(outfile))
   await Promise.all([
     build({ ...whole, stdin: { contents, resolveDir: resolve(checkout) }, outfile }),
-    build({ ...whole, entryPoints: [`${checkout}/src/cli/main.ts`], outfile: programOf(outfile) }),
+    build({ ...whole, entryPoints: [`${checkout}/src/cli/main.ts`], splitting: true, outdir }),
     build({
       ...common,
       entryPoints: ['bench/worker.ts'],
@@ -39,9 +40,9 @@ export async function buildLampfield(source: string, name: string): Promise<stri
   return outfile
 }
 
-/** It finds `package.json` two directories above itself. */
+/** The program of a built file. It finds `package.json` two directories above itself. */
 export const programOf = (lampfield: string): string =>
-  lampfield.replace('lampfield-bench/', 'lampfield-bench-')
+  resolve(`.artifacts/program-${basename(lampfield, '.mjs')}/main.js`)
 
 /**
  * The sources of a revision lie below this checkout until the process exits, so they are built with

@@ -1,31 +1,8 @@
 /** The participants of one product, each on a host of its own. */
-import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { NamespaceHost, serverAddress, tls, type Host } from './host.ts'
 import type { Group, Place } from './products/product.ts'
 import type { Answer, Command } from './worker.ts'
-
-/**
- * The processor time of all other threads in the suite's process namespace, in milliseconds. With a
- * name, of this program only.
- */
-export function cpuMs(program?: string): number {
-  const ofProcess = (pid: string): number[] => {
-    try {
-      if (program !== undefined && readFileSync(`/proc/${pid}/comm`, 'latin1').trim() !== program)
-        return []
-      return readdirSync(`/proc/${pid}/task`).map((task) =>
-        Number(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'latin1').split(' ')[0]),
-      )
-    } catch {
-      return [] // It has just ended.
-    }
-  }
-  const pids = readdirSync('/proc').filter(
-    (name) => /^\d+$/.test(name) && Number(name) !== process.pid,
-  )
-  return pids.flatMap(ofProcess).reduce((sum, ns) => sum + ns / 1e6, 0)
-}
 
 /** Participants of one product, with numbers from 0. */
 export class Cluster {

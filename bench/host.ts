@@ -207,13 +207,18 @@ export class NamespaceHost extends Host {
     return { arrived: Number(arrived), dropped: Number(dropped) }
   }
 
-  protected spawn(nodeArguments: readonly string[]): ChildProcess {
-    // It leads a process group, so that its daemons end with it.
-    return spawn('ip', ['netns', 'exec', this.#name, process.execPath, ...nodeArguments], {
+  /** The program leads a process group, so that `killGroup` also stops its children. */
+  spawnProgram(command: readonly string[], env: NodeJS.ProcessEnv): ChildProcess {
+    return spawn('ip', ['netns', 'exec', this.#name, ...command], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       detached: true,
-      env: { ...process.env, NODE_EXTRA_CA_CERTS: tls.certificate },
+      env,
     })
+  }
+
+  protected spawn(nodeArguments: readonly string[]): ChildProcess {
+    const env = { ...process.env, NODE_EXTRA_CA_CERTS: tls.certificate }
+    return this.spawnProgram([process.execPath, ...nodeArguments], env)
   }
 
   protected end(child: ChildProcess): void {

@@ -12,20 +12,38 @@ const joinMaxMs = 120_000
 
 type Measure = (cluster: Cluster, line: Line, fill: () => Promise<unknown>) => Promise<void>
 
-/** The branch is not started. */
-async function withLine(bench: Bench, options: LineOptions, measure: Measure): Promise<void> {
+interface Sites {
+  readonly hosts: readonly [office: NamespaceHost, branch: NamespaceHost]
+  readonly line: Line
+  /** Starts a backup that fills the upload of the branch. */
+  readonly fill: () => Promise<unknown>
+}
+
+export async function withSites(
+  options: LineOptions,
+  use: (sites: Sites) => Promise<void>,
+): Promise<void> {
   const ends: (() => void | Promise<void>)[] = []
   const life = { onTestFinished: (end: (typeof ends)[number]) => void ends.push(end) }
   const { hosts } = new Lan(life, 2)
   const line = await Line.open(life, addRouter(hosts), options)
-  const cluster = new Cluster('Lampfield', bench.lampfield, [
-    new NamespaceHost(officeAddress, hosts[0]),
-    new NamespaceHost(line.address, line.host),
-  ])
-  await cluster.start([0])
-  await measure(cluster, line, () => line.backUp(life, hosts[0]!, officeAddress))
-  await cluster.stop()
+
+  await use({
+    hosts: [new NamespaceHost(officeAddress, hosts[0]), new NamespaceHost(line.address, line.host)],
+    line,
+    fill: () => line.backUp(life, hosts[0]!, officeAddress),
+  })
   for (const end of ends.reverse()) await end()
+}
+
+/** The branch is not started. */
+function withLine(bench: Bench, options: LineOptions, measure: Measure): Promise<void> {
+  return withSites(options, async ({ hosts, line, fill }) => {
+    const cluster = new Cluster('Lampfield', bench.lampfield, hosts)
+    await cluster.start([0])
+    await measure(cluster, line, fill)
+    await cluster.stop()
+  })
 }
 
 /**

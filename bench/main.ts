@@ -10,15 +10,16 @@ import { buildLampfield } from './build.ts'
 import { killGroup } from './host.ts'
 import { git, readOptions, refuse } from './options.ts'
 import { products } from './products.ts'
+import { writeReadme } from './readme.ts'
 import {
   dataOf,
+  format,
   leftOutOf,
   pageOf,
   plotOf,
   resultOf,
   RowPrinter,
   tableOf,
-  writeReadme,
   type Result,
 } from './report.ts'
 import type { Job, Report } from './runner.ts'
@@ -29,7 +30,7 @@ const options = readOptions()
 const { question, against, out } = options
 const revision = git('rev-parse', '--short', 'HEAD') ?? 'unknown'
 const machine = `${cpus().length} cores, ${cpus()[0]?.model.trim()}, Node ${process.version}, revision ${revision}`
-const load = (): string => loadavg()[0]!.toFixed(1)
+const load = (): number => loadavg()[0]!
 
 /**
  * The kernel removes all processes, networks and mounts of these namespaces with their first
@@ -136,6 +137,7 @@ async function runSuite(result: Result, builds: ReadonlyMap<string, string>): Pr
       }
       const error = await runJob(job, (report) => {
         if (report.is === 'left out') result.leftOut.set(report.what + label, report.reason)
+        else if (report.is === 'plot') result.plot ??= report.svg
         else if (report.is === 'samples') {
           const [byRow, row] = [
             result.figures.get(report.measure) ?? new Map<string, number[]>(),
@@ -207,17 +209,18 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
 // The reader of a pipe has gone, or the terminal.
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => process.exit(1))
 
-print(`${machine}, load before: ${load()}`)
+print(`${machine}, load before: ${format(load())}`)
 const builds = new Map([['', await buildLampfield('.', 'lampfield')]])
 if (against !== undefined) builds.set(` (${against})`, await buildLampfield(against, 'other'))
 let hasFailed = false
 for (const [name, obstacle] of obstacles) {
   const result = (running = resultOf(name, suites[name]!, question))
+  const startedAt = performance.now()
   print(`\n${result.title}.\n`)
   if (obstacle !== undefined) result.leftOut.set(name, obstacle)
   else if (!(await runSuite(result, builds))) hasFailed = true
-  else if (options.readme && result.figures.size > 0)
-    writeReadme(result, `${machine}, load ${load()}`)
+  else if (options.readme && result.figures.size > 0) writeReadme(result, { machine, load: load() })
   close(result)
+  print(`\n${name} took ${format((performance.now() - startedAt) / 1000)} s.`)
 }
 end(hasFailed ? 1 : 0)

@@ -7,9 +7,9 @@ import type { Question } from './suite.ts'
 import { suites } from './suites.ts'
 
 const names = Object.keys(suites)
-const byDefault = names.filter((name) => suites[name]!.network !== undefined)
+const byDefault = ['real', 'convergence', 'loss', 'cuts']
 /** Each of these takes minutes. */
-const slow = ['tcp-loss', 'cost', 'scale', 'asterisk', 'names']
+const slow = ['tcp-loss', 'cost', 'scale', 'asterisk']
 /** The limit of the manual. */
 const entriesMax = 100_000
 
@@ -25,7 +25,7 @@ Sizes. A LIST has commas. Each curve has a point for each value of its own list,
   --seed N             seed of the simulation (default 1)
   --heartbeat MS       heartbeat interval in the suite cost (default 5000)
 
-Suites. By default: ${byDefault.join(', ')}. All others need Linux network namespaces.
+Suites. By default: ${byDefault.join(', ')}. Most others need Linux network namespaces.
   --only SUITE         only this suite: ${names.join(', ')}
   --all                all suites but ${slow.join(', ')}
   --product NAME       in versus, compare only with this product: ${Object.keys(products).join(', ')}

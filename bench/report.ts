@@ -1,6 +1,4 @@
-/** The figures of a run as tables, as plots, as a page, and in the two README files. */
-import { execFileSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
+/** The figures of a run as tables, as plots and as a page. */
 import type { Question, Suite } from './suite.ts'
 
 /** The samples of a suite. */
@@ -15,6 +13,8 @@ export interface Result {
   readonly figures: Map<string, Map<string, number[]>>
   /** What could not be measured, with the reason. */
   readonly leftOut: Map<string, string>
+  /** The SVG that the suite drew itself. */
+  plot?: string
 }
 
 const networks = {
@@ -45,13 +45,12 @@ const rowsOf = ({ figures }: Result): string[] => [
   ...new Set([...figures.values()].flatMap((rows) => [...rows.keys()])),
 ]
 
-const quantile = (samples: readonly number[], part: number): number =>
+export const quantile = (samples: readonly number[], part: number): number =>
   [...samples].sort((a, b) => a - b)[Math.floor(samples.length * part)]!
 
-const format = (value: number): string =>
-  value >= 1000
-    ? Math.round(value).toLocaleString('en')
-    : String(Number(value.toPrecision(value < 100 ? 2 : 3)))
+/** A further digit would differ from run to run. */
+export const format = (value: number): string =>
+  value.toLocaleString('en', { maximumSignificantDigits: 2 })
 
 /**
  * The median and the spread: of many samples from the 5th to the 95th percentile, of few from the
@@ -157,11 +156,11 @@ ${sections.join('\n')}
 `
 }
 
-const text = (x: number, y: number, content: string, anchor = 'start'): string =>
+export const text = (x: number, y: number, content: string, anchor = 'start'): string =>
   `<text x="${x.toFixed(1)}" y="${y.toFixed(1)}" text-anchor="${anchor}">${escaped(content)}</text>`
 const dotsAt = (points: readonly (readonly [x: number, y: number])[]): string =>
   `<path d="${points.map(([x, y]) => `M${x.toFixed(1)} ${y.toFixed(1)}h0`).join('')}" stroke="#3b82f6" stroke-width="5" stroke-linecap="round" opacity=".3"/>`
-const svg = (width: number, height: number, parts: readonly string[]): string =>
+export const svg = (width: number, height: number, parts: readonly string[]): string =>
   `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="13" fill="#808080">\n${parts.join('\n')}\n</svg>\n`
 
 /**
@@ -169,7 +168,7 @@ const svg = (width: number, height: number, parts: readonly string[]): string =>
  * and dark pages.
  */
 export const plotOf = (result: Result): string =>
-  result.isCurve ? curvesOf(result) : stripsOf(result)
+  result.plot ?? (result.isCurve ? curvesOf(result) : stripsOf(result))
 
 /**
  * Rows from left to right at equal distances, values from 0 up. Rows of another checkout make a
@@ -243,44 +242,3 @@ function stripsOf(result: Result): string {
 
 export const leftOutOf = ({ leftOut }: Result): string[] =>
   [...leftOut].map(([name, reason]) => `Left out: ${name}, because ${reason}.`)
-
-/**
- * Replaces the section of a suite in bench/README.md. The comparison also gives README.md its
- * headline.
- */
-export function writeReadme(result: Result, machine: string): void {
-  const { name, title, isCurve } = result
-  const plot =
-    isCurve || name === 'versus' ? [`![The same figures with all samples](plots/${name}.svg)`] : []
-  if (plot.length > 0) writeFileSync(`bench/plots/${name}.svg`, plotOf(result))
-  writeBetweenMarks('bench/README.md', name, [
-    `${title}.`,
-    tableOf(result),
-    ...plot,
-    ...leftOutOf(result),
-    `${machine}.`,
-  ])
-  if (name === 'versus') writeBetweenMarks('README.md', 'bench', [headlineOf(result)])
-  execFileSync('npx', ['oxfmt', 'README.md', 'bench/README.md'])
-}
-
-function headlineOf({ figures }: Result): string {
-  const median = (measure: string): string =>
-    format(quantile(figures.get(measure)!.get('Lampfield')!, 0.5))
-  return (
-    `With three nodes on one machine, a change reaches all in ${median('single change (ms)')} ms, ` +
-    `a burst runs at ${median('changes per second, 20,000 at once')} changes a second,\n` +
-    `and a silent server is dropped after ${median('silent host noticed (ms)')} ms.`
-  )
-}
-
-function writeBetweenMarks(file: string, name: string, paragraphs: readonly string[]): void {
-  const marks = new RegExp(`(<!-- ${name} -->\\n)[^]*(<!-- /${name} -->)`)
-  writeFileSync(
-    file,
-    readFileSync(file, 'utf8').replace(
-      marks,
-      (_, begin: string, end: string) => `${begin}\n${paragraphs.join('\n\n')}\n\n${end}`,
-    ),
-  )
-}

@@ -22,6 +22,7 @@ export type Report =
       readonly samples: readonly number[]
     }
   | { readonly is: 'progress'; readonly text: string }
+  | { readonly is: 'plot'; readonly svg: string }
   | { readonly is: 'left out'; readonly what: string; readonly reason: string }
   | { readonly is: 'end'; readonly error?: string }
 
@@ -36,6 +37,7 @@ async function run(job: Job): Promise<void> {
     question: job.question,
     add: (measure, row, ...samples) => report({ is: 'samples', measure, row, samples }),
     progress: (text) => report({ is: 'progress', text }),
+    draw: (svg) => report({ is: 'plot', svg }),
     leaveOut: (what, reason) => report({ is: 'left out', what, reason }),
   })
 }

@@ -46,8 +46,8 @@ export const scale: Suite = {
             await sleep(500)
           }
         }
-        // V8 collects garbage some times in the first minutes. So each row has at least 12 samples.
-        for (let samples = 0; samples < 12; samples += count) {
+        // V8 collects garbage some times in the first minutes. So each row has at least 5 samples.
+        for (let samples = 0; samples < 5; samples += count) {
           const before = await cluster.usages()
           await sleep(idleMs)
           for (const [index, { at, cpuMs, sentBytes }] of (await cluster.usages()).entries()) {

@@ -29,6 +29,8 @@ export interface Bench {
    * Says what begins now. A suite that lists its `rows` calls it once before each, with its name.
    */
   progress(text: string): void
+  /** Replaces the usual plot of the samples with this SVG. */
+  draw(svg: string): void
   /** A product or a row that cannot be measured. */
   leaveOut(what: string, reason: string): void
 }

@@ -1,10 +1,14 @@
 /** The table of all suites, and the small ones. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { asterisk } from './asterisk.ts'
+import { connection } from './connection.ts'
 import { convergence, cuts, packetLoss } from './convergence.ts'
 import { cost } from './cost.ts'
+import { healing } from './healing.ts'
+import { bulkImport } from './import.ts'
 import { lines } from './lines.ts'
 import { group, loss, restMs, storm, withNodes } from './measures.ts'
+import { memory } from './memory.ts'
 import { profile } from './profile.ts'
 import { real } from './real.ts'
 import { scale } from './scale.ts'
@@ -14,6 +18,8 @@ import { versus } from './versus.ts'
 
 export const suites: Readonly<Record<string, Suite>> = {
   real,
+  healing,
+  connection,
   convergence,
   loss: packetLoss,
   cuts,
@@ -22,6 +28,8 @@ export const suites: Readonly<Record<string, Suite>> = {
   versus,
   scale,
   lines,
+  import: bulkImport,
+  memory,
   asterisk,
   profile,
 
@@ -168,7 +176,7 @@ export const suites: Readonly<Record<string, Suite>> = {
         const [writer] = cluster.hosts
         const calls = 10_000
         let first = 0
-        for (const names of [calls, 1_000_000]) {
+        for (const names of [calls, 300_000]) {
           bench.progress(`${group(names)} keys`)
           for (; first < names; first += calls) await writer!.tell({ do: 'call', calls, first })
           await writer!.tell({ do: 'set', key: `After/${names}`, value: 'BUSY' })

@@ -1,13 +1,14 @@
 /** Lampfield beside other products. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster, cpuMs } from './cluster.ts'
+import { Cluster } from './cluster.ts'
 import { NamespaceHost } from './host.ts'
 import { group, loss, restMs, singleChanges, storm, warmUp } from './measures.ts'
+import { cpuMs, largestResidentBytes } from './processes.ts'
 import { products } from './products.ts'
 import type { Bench, Suite } from './suite.ts'
 
 /** So long a burst may take at most, and after so long no further one of its size begins. */
-const burstMs = 20_000
+const burstMs = 10_000
 /** The first bursts of each size compile the code. All together stay below the limit of entries. */
 const sizes = [
   { changes: 300, warming: 40, measured: 30 },
@@ -28,6 +29,7 @@ export const versus: Suite = {
         await warmUp(cluster)
         bench.add('single change (ms)', name, ...(await singleChanges(cluster, 100)))
         bench.add('second change, 2 ms later (ms)', name, ...(await singleChanges(cluster, 100, 2)))
+        bench.add('resident memory (MB)', name, largestResidentBytes() / 1e6)
         if (product.takesBursts) await bursts(bench, cluster, name)
       })
       if (!product.reportsDeath) continue

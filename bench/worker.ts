@@ -55,7 +55,16 @@ export type Command =
   | { readonly do: 'count'; readonly keys: number }
   /** The first one starts the profiler, and the second one answers with the profile. */
   | { readonly do: 'profile' }
+  /** Answers with the changes of the keys of `fill` since the last such command. */
+  | { readonly do: 'record' }
   | { readonly do: 'usage' | 'heap' }
+
+/** A participant began to show a value, or dropped the key. */
+export interface Sighting {
+  readonly at: number
+  readonly key: string
+  readonly value: string | undefined
+}
 
 export interface Answer {
   /** When it happened, in milliseconds on a clock that all processes share. */
@@ -63,6 +72,7 @@ export interface Answer {
   readonly heapBytes?: number
   readonly cpuMs?: number
   readonly profile?: Profiler.Profile
+  readonly sightings?: readonly Sighting[]
   /** What the host has sent, with all headers. */
   readonly sentBytes?: number
   /**
@@ -84,6 +94,7 @@ const now = (): number => Number(process.hrtime.bigint()) / 1e6
 
 let publish: Publish
 let profiler: Session | undefined
+let sightings: Sighting[] | undefined
 const values = new Map<string, { readonly value: string | undefined; readonly at: number }>()
 /**
  * Whether a key of a storm has been seen. A byte for each, so that the heap holds only what the
@@ -101,6 +112,7 @@ function seen(key: string, value: string | undefined): void {
   if (key === 'Suspicion') counts.suspicions += 1
   if (value === undefined) counts.losses += 1
   if (key.startsWith(filled)) {
+    sightings?.push({ at: now(), key, value })
     const before = values.get(key)?.value
     showing.set(before, (showing.get(before) ?? 0) - 1)
     showing.set(value, (showing.get(value) ?? 0) + 1)
@@ -230,6 +242,9 @@ async function run(command: Command): Promise<Partial<Answer>> {
       await profiler.post('Profiler.start')
       return {}
     }
+    case 'record':
+      sightings ??= []
+      return { sightings: sightings.splice(0) }
     case 'heap': {
       globalThis.gc?.()
       return { heapBytes: process.memoryUsage().heapUsed }

@@ -3,6 +3,9 @@ import { spawn } from 'node:child_process'
 import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { differencesOf } from '../bench/healing.ts'
+import { withResult } from '../bench/readme.ts'
+import type { Result } from '../bench/report.ts'
 import { makeDirectory } from './machine.ts'
 import { read, root } from './manual/pages.ts'
 import { until } from './wait.ts'
@@ -99,4 +102,51 @@ test('a bad size is refused in one line', async () => {
     out: '',
     err: '--nodes is "many": use a whole number from 2 to 200\n',
   })
+})
+
+const resultOf = (name: string, sample = 1): Result => ({
+  name,
+  title: 'A title',
+  network: 'loopback',
+  about: {},
+  isCurve: false,
+  figures: new Map([['time (ms)', new Map([['a row', [sample]]])]]),
+  leftOut: new Map(),
+})
+const emptyPage = ['machine', 'real', 'join']
+  .map((name) => `<!-- ${name} -->\n<!-- /${name} -->\n`)
+  .join('')
+const publish = (before: string, result: Result, machine: string): string =>
+  withResult(before, result, { machine, load: 1 })
+
+test('a published figure has two significant digits', () => {
+  expect(publish(emptyPage, resultOf('real', 62_594), 'revision a')).toContain('| 63,000 ')
+})
+
+test('the page names one revision for all tables only while all are of that revision', () => {
+  const half = publish(emptyPage, resultOf('real'), 'revision a')
+  const old = publish(half, resultOf('join'), 'revision a')
+  expect(old).toContain('All tables: revision a.')
+
+  const mixed = publish(old, resultOf('join'), 'revision b')
+  expect(mixed).not.toContain('All tables')
+  expect(mixed).toContain('- revision a: `real`.\n- revision b: `join`.')
+
+  const renewed = publish(mixed, resultOf('real'), 'revision b')
+  expect(renewed).toContain('All tables: revision b.')
+  expect(renewed).not.toContain('revision a')
+})
+
+test('a key differs until all nodes show the same value, or none shows it', () => {
+  const moments = differencesOf([
+    [
+      { at: 1, key: 'a', value: 'INUSE' },
+      { at: 4, key: 'a', value: undefined },
+    ],
+    [
+      { at: 2, key: 'a', value: 'INUSE' },
+      { at: 3, key: 'a', value: undefined },
+    ],
+  ])
+  expect(moments.map(({ keys }) => keys)).toEqual([1, 0, 1, 0])
 })
