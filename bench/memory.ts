@@ -29,19 +29,19 @@ export const memory: Suite = {
       }
     }
 
-    async function importValues(count: number): Promise<void> {
-      await writer.run('db', 'import', writePhoneBook(writer.host.directory, count))
-      for (const daemon of daemons) await daemon.untilValues(count)
+    async function importValues(count: number, first: number): Promise<void> {
+      await writer.run('db', 'import', writePhoneBook(writer.host.directory, count, first))
+      for (const daemon of daemons) await daemon.untilValues(first + count)
     }
 
     await measure(rows.idle)
 
     bench.progress(rows.filled)
-    await importValues(50_000)
+    await importValues(50_000, 0)
     await measure(rows.filled)
 
     bench.progress(rows.emptied)
-    await importValues(120_000)
+    await importValues(70_000, 50_000)
     await writer.run('db', 'deltree', phoneBookFamily)
     for (const daemon of daemons) await daemon.untilValues(0)
     await measure(rows.emptied)

@@ -4,10 +4,10 @@ import { writeFileSync } from 'node:fs'
 
 export const phoneBookFamily = 'cidname'
 
-/** Each line has 36 bytes. A book begins with the lines of every shorter one. */
-export function writePhoneBook(directory: string, values: number): string {
+/** Each line has 36 bytes. `first` is the number of the first line. */
+export function writePhoneBook(directory: string, values: number, first = 0): string {
   const file = `${directory}/phone-book.csv`
-  const lines = Array.from({ length: values }, (_, index) => lineOf(index))
+  const lines = Array.from({ length: values }, (_, index) => lineOf(first + index))
   writeFileSync(file, `key,value\n${lines.join('')}`)
   return file
 }
