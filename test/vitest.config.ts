@@ -15,7 +15,7 @@ const slow = [
   'test/bench.test.ts',
   'test/asterisk/{link,mailboxes,simulate,two-names}.test.ts',
   'test/cli/{configuration,database,hooks,import,join,losses,messages}.test.ts',
-  'test/cluster/**/{deletions,effort,expiry,library,pairs,slow-reader}.test.ts',
+  'test/cluster/**/{agreement,bulk,damage,deletions,effort,expiry,library,pairs,slow-reader}.test.ts',
   'test/control/{connections,database,where}.test.ts',
   'test/model/registers.test.ts',
   'test/promises/library.test.ts',

@@ -35,7 +35,10 @@ export interface MemberView {
   readonly roundTripMs: number | undefined
   /** `far`: it is across a WAN link. */
   readonly distance: 'near' | 'far'
-  /** For how long it can be silent before its entries are discarded. */
+  /**
+   * After this silence its entries are discarded, if other nodes miss it too. An isolated node
+   * needs longer, because it pings only two members at a time.
+   */
   readonly silenceMaxMs: number
   /** Whether this node has all its updates. */
   readonly complete: boolean

@@ -17,7 +17,7 @@ export interface ConditionWait {
   readonly leaving: AbortSignal
 }
 
-export const aborted = (signal: AbortSignal | undefined): LampfieldError =>
+const aborted = (signal: AbortSignal | undefined): LampfieldError =>
   new LampfieldError('aborted', 'the call was aborted', { cause: signal?.reason })
 
 export function throwIfAborted(signal: AbortSignal | undefined): void {

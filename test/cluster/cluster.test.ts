@@ -3,6 +3,7 @@ import { expect, test, vi } from 'vitest'
 import { pause } from '../../src/cluster/environment.ts'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
 import type { Storage } from '../../src/cluster/storage/storage.ts'
+import { allAlive, within } from './wait.ts'
 
 test('two servers with one entity ID are named on all servers within 5 s, and the lamps do not flicker', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -145,7 +146,7 @@ test('a machine that is set back to a snapshot with its memory is heard again at
   void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
   const isRight = ({ node }: VirtualServer): boolean =>
     node.list('device_state').length === 1 && node.get('device_state', 'PJSIP/alice') === 'INUSE'
-  expect(await cluster.until(() => [b!, c!].every(isRight), 3000)).toBeDefined()
+  await within(cluster, () => [b!, c!].every(isRight), 3000)
   void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
   await cluster.pass(100)
   expect([b!, c!].map(({ node }) => node.get('device_state', 'PJSIP/alice'))).toEqual([
@@ -342,7 +343,7 @@ test("after a cut two servers meet again at once, although they share Docker's a
     await cluster.pass(7000)
     expect(areConnected()).toBe(false)
     cluster.hub.heal()
-    expect(await cluster.until(areConnected, 4000, 10)).toBeDefined()
+    await within(cluster, areConnected, 4000, 10)
   }
 })
 
@@ -374,6 +375,6 @@ test.for([600, 610, 620])(
     cluster.hub.partition(['server1'])
     await cluster.pass(1000 * seconds)
     cluster.hub.heal()
-    expect(await cluster.settle(1500)).toBeDefined()
+    await allAlive(cluster, 1500)
   },
 )

@@ -5,6 +5,7 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { afterEach, expect, test, vi } from 'vitest'
 import { VirtualNetwork } from '../../src/testing/virtual-network.ts'
+import { allAlive } from './wait.ts'
 
 afterEach(() => void vi.restoreAllMocks())
 
@@ -69,5 +70,5 @@ test('a node does not dial a host that is just connecting with it, and does so i
   await cluster.add(2)
   expect(await cluster.settle(5000)).toBeUndefined()
   isArriving = false
-  expect(await cluster.settle(1000)).toBeDefined()
+  await allAlive(cluster, 1000)
 })

@@ -2,6 +2,7 @@ import { defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
 import { forge, garble, uncompressed } from './hostile.ts'
+import { allAlive, within } from './wait.ts'
 
 const lamp = 'PJSIP/alice'
 const stateOf = ({ node }: VirtualServer, device = lamp): string | undefined =>
@@ -20,7 +21,7 @@ function recordOf({ node }: VirtualServer, device = lamp): (string | undefined)[
 async function createCluster(size: number): Promise<[VirtualCluster, ...VirtualServer[]]> {
   const cluster = new VirtualCluster({ seed: 1 })
   await cluster.add(size, { latestDevices: ['Custom:night'] })
-  expect(await cluster.settle()).toBeDefined()
+  await allAlive(cluster)
   return [cluster, ...cluster.servers]
 }
 
@@ -33,9 +34,7 @@ test('invariant 1: both sides of a network that was cut agree soon after it is w
   await cluster.pass(1000)
   expect([a, b, c].map((server) => stateOf(server!))).toEqual(['RINGING', 'INUSE', 'INUSE'])
   cluster.hub.heal()
-  expect(
-    await cluster.until(() => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'), 2000),
-  ).toBeDefined()
+  await within(cluster, () => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'), 2000)
 })
 
 test('invariant 2: the order in which reports arrive does not matter', async () => {
@@ -66,7 +65,7 @@ test('invariant 3: a server that lost its disk and has a wrong clock is right ag
   a!.clockOffsetMs = -86_400_000
   await a!.start()
   void a!.node.set('device_state', lamp, 'NOT_INUSE')
-  expect(await cluster.until(() => stateOf(b!) === 'NOT_INUSE', 2000)).toBeDefined()
+  await within(cluster, () => stateOf(b!) === 'NOT_INUSE', 2000)
 })
 
 test('invariant 3: every server can set and clear a shared toggle, whatever its clock says', async () => {
@@ -102,7 +101,7 @@ test('invariant 4: when a server stops soon after a restart, no value of its for
   a!.kill({ power: true })
   await a!.start()
   void a!.node.set('device_state', lamp, 'INUSE')
-  expect(await cluster.until(() => stateOf(b!) === 'INUSE', 1000)).toBeDefined()
+  await within(cluster, () => stateOf(b!) === 'INUSE', 1000)
   const record = recordOf(b!)
   await a!.stop()
   await cluster.pass(5000)
@@ -114,9 +113,9 @@ test('invariant 5: the states of a server end with it', async () => {
   for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'INUSE')
   await cluster.pass(100)
   a!.kill()
-  expect(await cluster.until(() => stateOf(c!, 'server1') === undefined, 2000)).toBeDefined()
+  await within(cluster, () => stateOf(c!, 'server1') === undefined, 2000)
   b!.kill({ power: true })
-  expect(await cluster.until(() => stateOf(c!, 'server2') === undefined, 5000)).toBeDefined()
+  await within(cluster, () => stateOf(c!, 'server2') === undefined, 5000)
 })
 
 test('invariant 5: no lamp stays when a server ends while a slow one catches up with it', async () => {
@@ -158,7 +157,7 @@ test('invariant 6: a new server takes no false values from a member that passes 
   await cluster.pass(5000)
   expect([stateOf(c!, 'server1'), stateOf(c!, 'server2')]).toEqual([undefined, 'RINGING'])
   cluster.hub.heal()
-  expect(await cluster.until(() => stateOf(c!, 'server1') === 'RINGING', 12_000)).toBeDefined()
+  await within(cluster, () => stateOf(c!, 'server1') === 'RINGING', 12_000)
 })
 
 test('invariant 7: old values take no memory, and new servers do not get them', async () => {
@@ -242,9 +241,7 @@ test('invariant 8: a thousand of the largest values arrive, and later changes to
   for (let number = 0; number < 1000; number += 1)
     void a!.node.set(notes, `${number}`, '語'.repeat(4094))
   void a!.node.set(notes, 'last', 'arrived')
-  expect(
-    await cluster.until(() => b!.node.get(notes, 'last') === 'arrived', 5000, 100),
-  ).toBeDefined()
+  await within(cluster, () => b!.node.get(notes, 'last') === 'arrived', 5000, 100)
   // Libp2p accepts parts of up to 4 MiB.
   const { onRequest } = a!.network.handlers!
   const sizes: number[] = []
@@ -259,7 +256,7 @@ test('invariant 8: a thousand of the largest values arrive, and later changes to
   }
   cluster.hub.cut('server2', 'server3')
   const [c] = await cluster.add(1, { channels: [notes] })
-  expect(await cluster.until(() => c!.node.list(notes).length === 1001, 10_000, 100)).toBeDefined()
+  await within(cluster, () => c!.node.list(notes).length === 1001, 10_000, 100)
   expect(Math.max(...sizes)).toBeLessThan(1024 * 1024)
 })
 
@@ -270,7 +267,7 @@ test('invariant 8: an acknowledged value of a Custom device survives the end of 
   await cluster.pass(3000)
   expect(stateOf(b!, 'Custom:door')).toBeUndefined()
   await a!.start()
-  expect(await cluster.until(() => stateOf(b!, 'Custom:door') === 'INUSE', 1000)).toBeDefined()
+  await within(cluster, () => stateOf(b!, 'Custom:door') === 'INUSE', 1000)
 })
 
 test('invariant 8: servers without a direct connection see each value in order', async () => {
@@ -294,9 +291,7 @@ test('invariant 9: a server that was suspended or is overloaded accuses no healt
     )
   // At this moment it waits for a sign of life of another one.
   cluster.hub.pause('server2')
-  expect(
-    await cluster.until(() => a!.node.members().some(({ status }) => status === 'suspect'), 5000),
-  ).toBeDefined()
+  await within(cluster, () => a!.node.members().some(({ status }) => status === 'suspect'), 5000)
   cluster.hub.pause('server1')
   cluster.hub.resume('server2')
   await cluster.pass(300_000)

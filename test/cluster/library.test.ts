@@ -12,6 +12,7 @@ import {
 } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
+import { within } from './wait.ts'
 
 interface User {
   readonly name: string | null
@@ -54,9 +55,7 @@ test.each(['check', 'reducer'])(
     const [b] = await cluster.add(1, { channels: [strict] })
     const alarms: AlarmEvent[] = []
     b!.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
-    expect(
-      await cluster.until(() => b!.node.list(strict).length === 99 && alarms.length > 0, 10_000),
-    ).toBeDefined()
+    await within(cluster, () => b!.node.list(strict).length === 99 && alarms.length > 0, 10_000)
     expect(b!.node.get(strict, '4')).toBeUndefined()
     expect(b!.node.snapshot(strict).has('4')).toBe(false)
     expect(alarms[0]!.entity).toBe(a.node.entity)
@@ -69,12 +68,11 @@ test.each(['check', 'reducer'])(
     await b!.node.set(strict, '4', { name: 'bob' })
     expect(b!.node.get(strict, '4')).toBe(3)
     await a.node.set(users, '4', { name: 'ann' })
-    expect(
-      await cluster.until(
-        () => b!.node.get(strict, '4') === 6 && alarms.at(-1)!.phase === 'over',
-        5000,
-      ),
-    ).toBeDefined()
+    await within(
+      cluster,
+      () => b!.node.get(strict, '4') === 6 && alarms.at(-1)!.phase === 'over',
+      5000,
+    )
   },
 )
 
@@ -88,7 +86,7 @@ test('servers without a data directory can restart as often as they like', async
       storage: undefined,
     })
     for (let key = 0; key < 30; key += 1) await b!.node.set(numbers, `${key}`, start)
-    expect(await cluster.until(() => a.node.get(numbers, '29') === start, 5000)).toBeDefined()
+    await within(cluster, () => a.node.get(numbers, '29') === start, 5000)
     if (start % 2 === 0) await b!.stop()
     else b!.kill()
   }
@@ -386,7 +384,7 @@ test('a union has what any server lists, and a schema can check the values', asy
   await a!.node.set(rooms, 'lobby', ['ann', 'bob'])
   await b!.node.set(rooms, 'lobby', ['bob', 'eve'])
   const people = (): string[] | undefined => a!.node.get(rooms, 'lobby')
-  expect(await cluster.until(() => people()?.join() === 'ann,bob,eve', 5000)).toBeDefined()
+  await within(cluster, () => people()?.join() === 'ann,bob,eve', 5000)
   // @ts-expect-error The schema wants texts.
   const refused = a!.node.set(rooms, 'lobby', [1])
   await expect(refused).rejects.toMatchObject({

@@ -1,6 +1,7 @@
 /** Calls that overlap with the start or the stop of a node. */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
+import { allAlive } from './wait.ts'
 
 const never = (): Promise<void> => new Promise(() => {})
 const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
@@ -92,5 +93,5 @@ test('a log that cannot be written does not stop a node', async () => {
   }
   const cluster = new VirtualCluster({ seed: 1 })
   await cluster.add(2, { log: { error: full, warn: full, info: full, debug: full } })
-  expect(await cluster.settle()).toBeDefined()
+  await allAlive(cluster)
 })

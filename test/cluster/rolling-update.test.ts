@@ -4,6 +4,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
+import { within } from './wait.ts'
 
 const options = { latestDevices: ['Custom:night'] }
 const statuses = ({ node }: VirtualServer): string[] =>
@@ -24,7 +25,7 @@ test.each(runs)(
     for (let step = 1; step <= 30 * count; step += 1) {
       const [old, [fresh]] = [servers.shift()!, await cluster.add(1, options)]
       servers.push(fresh!)
-      expect(await cluster.until(() => fresh!.node.hasJoined(), 30_000, 5)).toBeDefined()
+      await within(cluster, () => fresh!.node.hasJoined(), 30_000, 5)
       expect(fresh!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
       cluster.hub.loss = 0.3
       await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })

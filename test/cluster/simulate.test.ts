@@ -67,7 +67,7 @@ test.each([...seeds(30), 47, slowAtCrash, slowAndClosed])(
 )
 
 test.each([...seeds(40), 119])(
-  'invariants 1, 12 and 13 hold in the random history %i of lasting values',
+  'invariants 1, 12, 13 and 16 hold in the random history %i of lasting values',
   async (seed) => {
     await simulateLasting(seed).catch((cause: Error) => {
       throw new Error(

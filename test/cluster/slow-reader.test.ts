@@ -1,6 +1,7 @@
 /** A node that gets changes faster than it can apply them. */
 import { VirtualCluster } from 'lampfield/testing'
 import { expect, test, vi } from 'vitest'
+import { within } from './wait.ts'
 
 async function restingNodes(count: number) {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -37,7 +38,7 @@ test('a slow node gets a burst once, and reports its changes in order', async ()
   slow!.node.addEventListener('change', ({ detail }) => void reported.push(detail.key))
   slow!.workMs = stepMs
   for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
-  expect(await cluster.until(() => reported.length >= 20_000, 5000)).toBeDefined()
+  await within(cluster, () => reported.length >= 20_000, 5000)
   expect(reported).toEqual(phones(20_000))
   const [quickBytes, slowBytes] = bytesIn().map((bytes, index) => bytes - before[index]!)
   expect(slowBytes! / quickBytes!).toBeLessThan(1.1)
@@ -58,9 +59,7 @@ test('a node that is further behind than its inbox holds fetches the rest', asyn
     slow!.workMs = index === 0 ? stepMs : 0
     slow!.network.handlers!.onMessage(data, writer!.network.peer)
   }
-  expect(
-    await cluster.until(() => slow!.node.list('device_state').length === 100, 500),
-  ).toBeDefined()
+  await within(cluster, () => slow!.node.list('device_state').length === 100, 500)
   expect(requests).toHaveBeenCalled()
 })
 

@@ -66,5 +66,7 @@ test('the example of the manual withdraws a state with its signal', () => {
     encoding: 'utf8',
     env: { NO_COLOR: '1' },
   })
-  expect(output).toBe("[ { key: 'Custom:door', value: 'RINGING' } ]\n")
+  expect(output).toMatch(
+    /^\[\s+\{\s+key: 'Custom:door',\s+value: 'RINGING',\s+expiresAt: \d+\s+\}\s+\]\n$/,
+  )
 })

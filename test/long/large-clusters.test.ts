@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { expectDropWithLittleTraffic } from '../cluster/membership/silent-server.ts'
+import { within } from '../cluster/wait.ts'
 
 // To connect all pairs of 200 servers takes minutes, so one cluster serves all checks.
 test.for([100, 200] as const)(
@@ -10,10 +11,10 @@ test.for([100, 200] as const)(
     const areAll = (state: string | undefined): boolean =>
       others.every(({ node }) => node.get('device_state', 'PJSIP/bob') === state)
     void first!.node.set('device_state', 'PJSIP/bob', 'INUSE')
-    expect(await cluster.until(() => areAll('INUSE'), 2000, 10)).toBeDefined()
+    await within(cluster, () => areAll('INUSE'), 2000, 10)
     expect(await cluster.letRun(first!.node.forget(silent!.name))).toBe(true)
     expect(await cluster.letRun(first!.node.check())).toMatchObject({ agreed: true })
     first!.kill()
-    expect(await cluster.until(() => areAll(undefined), 60_000, 500)).toBeDefined()
+    await within(cluster, () => areAll(undefined), 60_000, 500)
   },
 )

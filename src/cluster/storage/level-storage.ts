@@ -23,7 +23,7 @@ const formatFile = 'FORMAT'
 /** An alarm gives so many names of damaged records. */
 const namesMax = 3
 
-type Level = ClassicLevel<string, string>
+type Level = ClassicLevel
 type Operation = BatchOperation<Level, string | Buffer, string>
 
 /** Opens the store in a directory, and creates both if they are missing. */

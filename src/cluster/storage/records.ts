@@ -20,13 +20,13 @@ export function sealed(name: string, value: unknown): string {
   return json + Array.from({ length: sumLength }, (_, index) => digitAt(index)).join('')
 }
 
-export type Unsealed =
+type Unsealed =
   | { readonly kind: 'sound'; readonly value: unknown; readonly sum: number }
   /** A release up to 0.5 wrote it. */
   | { readonly kind: 'unchecked'; readonly value: unknown }
   | { readonly kind: 'damaged' }
 
-export function unsealed(name: string, text: string): Unsealed {
+function unsealed(name: string, text: string): Unsealed {
   const json = text.trimEnd()
   const value = parsed(json)
   if (value === undefined) return { kind: 'damaged' }

@@ -4,6 +4,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test, vi } from 'vitest'
+import { within } from '../wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer, VirtualServer, ...VirtualServer[]]
 const namesOf = (first: number, last: number): string[] =>
@@ -78,7 +79,7 @@ test.for([7, 18])(
     for (const server of servers) void light(server)
     await cluster.pass(10_000)
     line.isOut = false
-    expect(await cluster.until(() => showAll(servers), 15_000, 100)).toBeDefined()
+    await within(cluster, () => showAll(servers), 15_000, 100)
     const losses = lossesOf(servers)
     // Gossipsub takes 250 ms to change its mesh. What was published meanwhile is fetched hop by
     // hop, after each heartbeat of its author.
@@ -107,7 +108,7 @@ test.for<[string, number, (a: number, b: number) => boolean]>([
   async ([, count, isEdge]) => {
     const cluster = await startGraph(count, isEdge, false)
     const { servers } = cluster
-    expect(await cluster.until(() => showAll(servers), 40_000, 100)).toBeDefined()
+    await within(cluster, () => showAll(servers), 40_000, 100)
     await cluster.pass(5000)
     const losses = lossesOf(servers)
     const statuses = new Set<string>()
@@ -120,13 +121,12 @@ test.for<[string, number, (a: number, b: number) => boolean]>([
     for (const { node } of servers) expect(node.get('device_state', last.name)).toBe('RINGING')
     last.kill({ power: true })
     const others = servers.slice(0, -1)
-    expect(
-      await cluster.until(
-        () => !others.some((each) => shows(each, last)),
-        2500 + 250 * Math.max(10, count),
-        100,
-      ),
-    ).toBeDefined()
+    await within(
+      cluster,
+      () => !others.some((each) => shows(each, last)),
+      2500 + 250 * Math.max(10, count),
+      100,
+    )
   },
 )
 
@@ -181,7 +181,7 @@ test('two servers connect again when their link of 3 ms gets 2 s of delay', asyn
   ;[line.isOut, line.delayMs] = [true, 2000]
   await cluster.pass(5000)
   line.isOut = false
-  expect(await cluster.until(() => showAll(cluster.servers), 60_000, 100)).toBeDefined()
+  await within(cluster, () => showAll(cluster.servers), 60_000, 100)
   const losses = lossesOf(cluster.servers)
   await cluster.pass(60_000)
   expect([losses, offices[0].node.members()[1]!.distance]).toEqual([[], 'far'])
@@ -296,7 +296,7 @@ test('a server that restarts during the planned restart of another one has the s
   await a.stop({ returnMs: 30_000 })
   await b.stop({ returnMs: 5000 })
   await start(b)
-  expect(await cluster.until(() => b.node.hasJoined(), 10_000, 10)).toBeDefined()
+  await within(cluster, () => b.node.hasJoined(), 10_000, 10)
   expect(shows(b, a)).toBe(true)
   await cluster.pass(31_000)
   expect([shows(b, a), shows(c, a)]).toEqual([false, false])
@@ -320,7 +320,7 @@ test.for([
         () => void busy.node.set('device_state', busy.name, count % 2 === 0 ? 'RINGING' : 'INUSE'),
       )
     const [joiner] = (await cluster.add(1, { peers: ['server1'] })) as Servers
-    expect(await cluster.until(() => joiner.node.hasJoined(), 10_000, 5)).toBeDefined()
+    await within(cluster, () => joiner.node.hasJoined(), 10_000, 5)
     expect(shows(joiner, busy)).toBe(true)
   },
 )
@@ -331,7 +331,7 @@ test('invariant 14: a server joins, although its only neighbour loses power betw
   const onConnect = vi
     .spyOn(first.network.handlers!, 'onConnect')
     .mockImplementation(() => first.kill({ power: true }))
-  expect(await cluster.until(() => joiner.node.hasJoined(), 10_000, 100)).toBeDefined()
+  await within(cluster, () => joiner.node.hasJoined(), 10_000, 100)
   expect(onConnect).toHaveBeenCalledOnce()
 })
 
@@ -385,7 +385,7 @@ test('a partition of days heals, although only one side can dial, and has the ad
   }
   await cluster.pass(60_000)
   line.isOut = false
-  expect(await cluster.until(() => showAll([office, ...branches]), 60_000, 100)).toBeDefined()
+  await within(cluster, () => showAll([office, ...branches]), 60_000, 100)
 })
 
 test('invariant 15: a check does not agree while a server waits for the states of its peer', async () => {
@@ -405,9 +405,7 @@ test('a check looks again at a relayed server that is suspect for a moment', asy
   const [a, , c] = cluster.servers as Servers
   await cluster.pass(5000)
   cluster.hub.pause(c.name)
-  expect(
-    await cluster.until(() => a.node.members()[2]!.status === 'suspect', 3000, 10),
-  ).toBeDefined()
+  await within(cluster, () => a.node.members()[2]!.status === 'suspect', 3000, 10)
   const report = a.node.check()
   await cluster.pass(10)
   cluster.hub.resume(c.name)

@@ -1,5 +1,6 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { expect, test } from 'vitest'
+import { within } from '../wait.ts'
 
 test('a server that was taken away leaves the lists of all servers, and can come back', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -55,9 +56,7 @@ test('a server that was forgotten while it was only cut off is a member again af
   await cluster.pass(1000)
   expect([seenAt(a), seenAt(b)]).toEqual([undefined, undefined])
   cluster.hub.heal()
-  expect(
-    await cluster.until(() => seenAt(a) === 'alive' && seenAt(b) === 'alive', 60_000),
-  ).toBeDefined()
+  await within(cluster, () => seenAt(a) === 'alive' && seenAt(b) === 'alive', 60_000)
   await cluster.pass(5000)
   c!.kill()
   await cluster.pass(10_000)

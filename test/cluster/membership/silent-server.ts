@@ -1,5 +1,6 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { expect } from 'vitest'
+import { allAlive, within } from '../wait.ts'
 
 /**
  * What each idle node received in release 0.2, in bytes a second, measured as here. 200 servers
@@ -13,7 +14,7 @@ export async function expectDropWithLittleTraffic(
 ): Promise<VirtualCluster> {
   const cluster = new VirtualCluster({ seed: 1 })
   const [first, ...others] = await cluster.add(count)
-  expect(await cluster.settle(60_000)).toBeDefined()
+  await allAlive(cluster, 60_000)
   void first!.node.set('device_state', 'PJSIP/alice', 'INUSE')
   await cluster.pass(20_000)
   const bytes = (): number =>
@@ -25,6 +26,6 @@ export async function expectDropWithLittleTraffic(
     others.every(({ node }) => node.get('device_state', 'PJSIP/alice') === state)
   expect(areAll('INUSE')).toBe(true)
   first!.kill({ power: true })
-  expect(await cluster.until(() => areAll(undefined), 3000, 10)).toBeDefined()
+  await within(cluster, () => areAll(undefined), 3000, 10)
   return cluster
 }

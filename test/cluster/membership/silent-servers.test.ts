@@ -1,6 +1,7 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { expect, test } from 'vitest'
 import { expectDropWithLittleTraffic } from './silent-server.ts'
+import { within } from '../wait.ts'
 
 test.for([10, 32] as const)(
   '%s servers drop a silent one within 3 s, and need little traffic',
@@ -53,7 +54,7 @@ test('servers that lose half of the cluster at once drop all of it within 6 s', 
   for (const server of failed) server.kill({ power: true })
   const isSeen = (): boolean =>
     others.every(({ node }) => node.list('device_state').length === others.length)
-  expect(await cluster.until(isSeen, 6000, 10)).toBeDefined()
+  await within(cluster, isSeen, 6000, 10)
 })
 
 test.for([10, 32])(
@@ -72,7 +73,7 @@ test.for([10, 32])(
       failing.kill({ power: true })
       const isDropped = (): boolean =>
         servers.every(({ node }) => node.get('device_state', failing.name) === undefined)
-      expect(await cluster.until(isDropped, 3000, 10)).toBeDefined()
+      await within(cluster, isDropped, 3000, 10)
     }
   },
 )
@@ -87,12 +88,11 @@ test.for([10, 40])(
     await cluster.pass(20_000)
     expect(first!.node.list('device_state')).toHaveLength(others.length)
     for (const server of others) server.kill({ power: true })
-    expect(
-      await cluster.until(
-        () => first!.node.list('device_state').length === 0,
-        2500 + 250 * count,
-        10,
-      ),
-    ).toBeDefined()
+    await within(
+      cluster,
+      () => first!.node.list('device_state').length === 0,
+      2500 + 250 * count,
+      10,
+    )
   },
 )

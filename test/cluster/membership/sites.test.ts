@@ -4,6 +4,7 @@
  */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
+import { within } from '../wait.ts'
 
 /**
  * A head office, and a branch of one server that knows only the first one. Each server has a lamp
@@ -32,17 +33,13 @@ test.for([3, 36])(
     }
     const silent = offices.pop()!
     silent.kill({ power: true })
-    expect(
-      await cluster.until(() => !offices.some((each) => shows(each, silent)), 3000, 10),
-    ).toBeDefined()
+    await within(cluster, () => !offices.some((each) => shows(each, silent)), 3000, 10)
     await cluster.pass(20_000)
     branch.kill({ power: true })
     expect(
       await cluster.until(() => !offices.every((each) => shows(each, branch)), 10_000, 10),
     ).toBeUndefined()
-    expect(
-      await cluster.until(() => !offices.some((each) => shows(each, branch)), 5500, 10),
-    ).toBeDefined()
+    await within(cluster, () => !offices.some((each) => shows(each, branch)), 5500, 10)
   },
 )
 
@@ -50,7 +47,7 @@ test('the end of a far process is noticed at once where its port can be reached'
   const { cluster, offices, branch } = await startSites(1, {})
   await cluster.pass(10_000)
   offices[0]!.kill()
-  expect(await cluster.until(() => !shows(branch, offices[0]!), 500)).toBeDefined()
+  await within(cluster, () => !shows(branch, offices[0]!), 500)
 })
 
 test('a server is near behind a router, and far behind a line', async () => {

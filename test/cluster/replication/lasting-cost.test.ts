@@ -8,6 +8,7 @@ import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { expect, test } from 'vitest'
 import { deletionsMax } from '../../../src/cluster/replication/lasting/lasting-values.ts'
+import { within } from '../wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
@@ -45,7 +46,7 @@ test('one changed value among 100,000 costs a sync a few kB, and touches only th
   await cluster.pass(10_000)
   const [before, checksBefore] = [bytesIn([b]), checks]
   cluster.hub.heal()
-  expect(await cluster.until(() => b.node.get(notes, 'name/7') === 'changed', 5000)).toBeDefined()
+  await within(cluster, () => b.node.get(notes, 'name/7') === 'changed', 5000)
   expect(bytesIn([b]) - before).toBeLessThan(8000)
   expect(checks - checksBefore).toBeLessThan(100)
   expect(await cluster.letRun(a.node.check())).toMatchObject({

@@ -3,7 +3,6 @@
  * `probing.ts` apply them, and the times in the manual follow from them.
  */
 import { handshakeTrips } from '../../network/limits.ts'
-import type { Health } from './health.ts'
 
 /**
  * Each node pings the next two near members on a ring, and they ping it when its ping is late. The
@@ -57,7 +56,11 @@ export interface Timeouts {
   readonly graceMs: number
 }
 
-type Facts = Pick<Health, 'intervalMs' | 'isConnected'>
+interface Facts {
+  /** The interval of the member's heartbeats. */
+  readonly intervalMs: number
+  readonly isConnected: boolean
+}
 
 export function timeoutsOf(member: Facts, distance: Distance, heartbeatMs: number): Timeouts {
   if (distance.kind === 'near') return nearTimeouts(member, heartbeatMs)
