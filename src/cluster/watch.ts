@@ -24,18 +24,17 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
 
   push(change: ChangeEvent<Value> | Omit<WatchedChange<Value>, 'skipped'>): void {
     if (!this.#isOpen) return
-    const known = this.#waiting.get(change.key)
     const reader = this.#readers.shift()
-    if (reader !== undefined) reader({ done: false, value: { ...change, skipped: 0 } })
-    // The reader never saw the key, and it is gone again.
-    else if (known !== undefined && known.before === undefined && change.after === undefined)
-      this.#waiting.delete(change.key)
-    else
-      this.#waiting.set(change.key, {
-        ...change,
-        before: (known ?? change).before,
-        skipped: (known?.skipped ?? -1) + 1,
-      })
+    if (reader !== undefined) return reader({ done: false, value: { ...change, skipped: 0 } })
+
+    const { key, after } = change
+    const known = this.#waiting.get(key)
+    const { before } = known ?? change
+    const isGoneUnseen = known !== undefined && before === undefined && after === undefined
+    const skipped = known === undefined ? 0 : known.skipped + 1
+
+    if (isGoneUnseen) this.#waiting.delete(key)
+    else this.#waiting.set(key, { ...change, before, skipped })
   }
 
   next(): Promise<IteratorResult<WatchedChange<Value>, undefined>> {

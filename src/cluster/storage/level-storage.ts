@@ -200,6 +200,14 @@ async function readContent(level: Level): Promise<Content> {
   return contentOf(await level.iterator<Buffer, string>({ keyEncoding: 'buffer' }).all())
 }
 
+async function readAndClose(level: Level): Promise<Content> {
+  try {
+    return await readContent(level)
+  } finally {
+    await level.close()
+  }
+}
+
 /**
  * Reads a store on a full disk. LevelDB writes when it is opened, so this opens a copy. Returns
  * undefined if no place has room for one.
@@ -211,8 +219,7 @@ async function readCopy(directory: string): Promise<Content | undefined> {
 
     try {
       await cp(directory, copy, { recursive: true })
-      const level = await openLevel<string>(copy, 'utf8')
-      return await readContent(level).finally(() => level.close())
+      return await readAndClose(await openLevel<string>(copy, 'utf8'))
     } catch (error) {
       if (!isDiskFull(error)) throw error
     } finally {

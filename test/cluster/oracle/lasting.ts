@@ -49,6 +49,7 @@ type Observation = { readonly viewer: Host; readonly id: string } & (
       readonly was: Write | undefined
       readonly is: Write | undefined
       readonly hadLeft: boolean
+      readonly hasComeFromOthers: boolean
     }
   | { readonly kind: 'step'; readonly shown: Write | undefined }
   /** `known` are the writes of the key that some running server had heard of. */
@@ -69,6 +70,8 @@ const ends = ({ value, ttlMs, binding }: Write): boolean =>
 export class LastingOracle {
   readonly writes: Write[] = []
   readonly #faults: AssertionError[] = []
+  /** The writes that all running nodes have had at some time, also a relay. */
+  readonly #spread = new Set<Write>()
   #clockSetAt = -Infinity
   /** When a node last started or continued. */
   #returnedAt = -Infinity
@@ -99,11 +102,12 @@ export class LastingOracle {
       this.log(viewer.server.name, 'shows', id, after)
       const hadLeft = after !== undefined && left.has(after)
       left.add(before)
+      const hasComeFromOthers = node.status === 'running'
 
       // A write of this very step is not in the list yet.
       queueMicrotask(() => {
         const [was, is] = [this.#writeOf(before), this.#writeOf(after)]
-        this.#judge({ kind: 'changed', viewer, id, was, is, hadLeft })
+        this.#judge({ kind: 'changed', viewer, id, was, is, hadLeft, hasComeFromOthers })
       })
     }
     node.addEventListener('change', ({ detail }) => onChange(detail))
@@ -113,7 +117,7 @@ export class LastingOracle {
     const at = this.clock.now()
     const hasTrueEnd =
       made.ttlMs !== undefined && this.#areClocksRight && author.release === undefined
-    const write = { ...made, at, expiresAt: hasTrueEnd ? at + made.ttlMs! : undefined }
+    const write = { ...made, at, expiresAt: hasTrueEnd ? at + made.ttlMs : undefined }
     this.writes.push(write)
     this.#judge({ kind: 'written', viewer: author, id: write.id, write })
     author.knows.add(write)
@@ -136,6 +140,7 @@ export class LastingOracle {
   checkAtRest(): void {
     const all = this.#running.flatMap(({ knows }) => [...knows])
     for (const host of this.#running) host.knows = new Set(all)
+    for (const write of all) this.#spread.add(write)
     this.#judgeAll((seen) => ({
       ...seen,
       kind: 'at-rest',
@@ -170,6 +175,9 @@ export class LastingOracle {
     // A value that a wrong clock has hidden is shown again for the rest of its time.
     if (seen.kind === 'changed' && seen.hadLeft && seen.is?.ttlMs === undefined) {
       yield `shows ${seen.is?.value} again`
+    }
+    if (seen.kind === 'changed' && seen.hasComeFromOthers && this.#hasLostEverywhere(seen)) {
+      yield `shows ${seen.is?.value}, which the others know to have lost`
     }
     if (!('shown' in seen) || seen.shown === undefined) return
     const { shown } = seen
@@ -245,6 +253,15 @@ export class LastingOracle {
 
   #hasAuthor({ node }: Write): boolean {
     return this.#running.some(({ server }) => server.node === node)
+  }
+
+  #hasLostEverywhere({ viewer, is }: { viewer: Host; is: Write | undefined }): boolean {
+    const others = this.#running.filter((host) => host !== viewer)
+    if (is === undefined || others.length === 0) return false
+
+    const isKnown = (write: Write): boolean =>
+      others.every(({ knows, release }) => knows.has(write) && release === undefined)
+    return [...this.#spread].some((write) => write.victim === is && isKnown(write))
   }
 
   /** Its end reaches the servers at about this moment. */
