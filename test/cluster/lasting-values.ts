@@ -234,6 +234,8 @@ class History {
   #damageDisk(host: Host): void {
     const { disk, name } = host.server
     const record = this.#pick([...disk.keys()].filter((each) => each.includes('shared_db')))
+    const [value] = (disk.get(record) ?? []) as unknown[]
+    this.#oracle.onDamage(value)
     disk.delete(record)
     host.knows = new Set()
     this.#log(name, 'loses the record', record)

@@ -72,6 +72,7 @@ export class LastingOracle {
   readonly #faults: AssertionError[] = []
   /** The writes that all running nodes have had at some time, also a relay. */
   readonly #spread = new Set<Write>()
+  readonly #damaged = new Set<Write>()
   #clockSetAt = -Infinity
   /** When a node last started or continued. */
   #returnedAt = -Infinity
@@ -121,6 +122,12 @@ export class LastingOracle {
     this.writes.push(write)
     this.#judge({ kind: 'written', viewer: author, id: write.id, write })
     author.knows.add(write)
+  }
+
+  /** A disk has lost the record of this value. */
+  onDamage(value: unknown): void {
+    const write = this.#writeOf(value)
+    if (write !== undefined) this.#damaged.add(write)
   }
 
   onClockSet(): void {
@@ -201,6 +208,9 @@ export class LastingOracle {
   *#onlyLaterWritesReplace(seen: Observation): Problems {
     const { viewer, id } = seen
     const ofKey = this.writes.filter((write) => write.id === id)
+    // A write whose only record is damaged has still replaced the earlier ones.
+    const empties = (later: Write, earlier: Write): boolean =>
+      ends(later) || (later !== earlier && this.#damaged.has(later))
 
     if (seen.kind === 'written') {
       const isLater = (known: Write): boolean =>
@@ -210,15 +220,15 @@ export class LastingOracle {
     }
 
     if (seen.kind === 'changed' && seen.was !== undefined && seen.is === undefined) {
-      const { time, value } = seen.was
-      const hasEnded = ofKey.some((write) => write.time >= time && ends(write))
-      if (!hasEnded) yield `lost ${value}, which no server has deleted`
+      const { was } = seen
+      const hasEnded = ofKey.some((write) => write.time >= was.time && empties(write, was))
+      if (!hasEnded) yield `lost ${was.value}, which no server has deleted`
     }
 
     const newest = seen.kind === 'at-rest' ? newestOf(seen.known) : undefined
     if (seen.kind !== 'at-rest' || newest === undefined || seen.shown === newest) return
     const rivals = ofKey.filter((write) => write !== newest && write.time >= newest.time)
-    const isExplained = rivals.some((rival) => rival === seen.shown || ends(rival))
+    const isExplained = rivals.some((rival) => rival === seen.shown || empties(rival, newest))
     if (!isExplained && this.#isInForce(newest)) {
       yield `shows ${seen.shown?.value} in place of ${newest.value}`
     }
