@@ -23,13 +23,15 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 3,
       find: ': laterBy > 0',
       replace: ': laterBy < 0',
+      seed: 2,
     },
     {
       name: 'a restarted node trusts a clock that was set back',
       invariant: 3,
       find: 'Math.max(clock.wallMs(), store.incarnation + 1)',
       replace: 'clock.wallMs()',
-      seed: 31,
+      servers: 3,
+      seed: 6,
     },
     {
       name: 'a feed counts before it is complete',
@@ -61,7 +63,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 10,
       find: 'isRestart ? health.evidenceAt',
       replace: 'false ? health.evidenceAt',
-      seed: 7,
+      seed: 10,
     },
     {
       name: 'compaction forgets entries',
@@ -74,7 +76,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 7,
       find: 'this.#writeCount >',
       replace: 'false && this.#writeCount >',
-      seed: 4,
+      seed: 7,
     },
     {
       name: 'only the last value of a message is published',
@@ -88,7 +90,8 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: "if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from })",
       replace:
         "if (via === 'sync') events.emit({ type: 'sync-wanted', peer: from }); else if (true) return;",
-      seed: 305,
+      servers: 3,
+      seed: 8,
     },
     {
       name: 'updates are applied without a look at their hash',
@@ -102,7 +105,8 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 6,
       find: 'if (message.peer === neighbour) return true',
       replace: 'return true',
-      seed: 11,
+      servers: 3,
+      seed: 5,
     },
     {
       name: 'a new value can be older than the one that it replaces',
@@ -115,7 +119,8 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 10,
       find: 'this.#changing.length === 0 ? feed.alone',
       replace: 'true ? feed.alone',
-      seed: 7,
+      servers: 3,
+      seed: 4,
     },
     {
       name: 'twins with one incarnation are not ordered by their peer IDs',
@@ -143,13 +148,15 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 7,
       find: 'if (wasLive && !isLive) this.#liveCount -= 1',
       replace: '',
-      seed: 74,
+      servers: 3,
+      seed: 3,
     },
     {
       name: 'a new server does not get the values that outlived their servers',
       invariant: 1,
       find: 'if (buckets.length > 0) await',
       replace: 'if (false) await',
+      seed: 3,
     },
     {
       name: 'the newest value of another server is not on disk',
@@ -162,6 +169,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 3,
       find: 'this.#noticeRollback(header)',
       replace: '',
+      servers: 3,
       seed: 8,
     },
     {
@@ -169,21 +177,24 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 4,
       find: '&& Buffer.compare(head.hash, announced.hash) === 0',
       replace: '',
-      seed: 43,
+      servers: 3,
+      seed: 3,
     },
     {
       name: 'a server can add names beyond the limit of entries',
       invariant: 10,
       find: '!this.fullMembers().includes(self)',
       replace: 'true',
-      seed: 11,
+      servers: 3,
+      seed: 4,
     },
     {
       name: 'a server is ignored when another one has filled the limit of entries',
       invariant: 10,
       find: 'const overdraft = 2',
       replace: 'const overdraft = 1',
-      seed: 13,
+      servers: 3,
+      seed: 20,
     },
     {
       name: 'a node that heard more of a silent server ignores the suspicion',
@@ -197,6 +208,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 3,
       find: 'Math.abs(clockOffsetMs) <= clockMaxMs',
       replace: 'true',
+      seed: 2,
     },
   ],
   bridge: [
@@ -212,12 +224,14 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'else this.#merge(key, value)',
       replace:
         "else (this.#merge(key, value), key.startsWith('PJSIP/') && this.#exchange?.reported(key, { value, link: 'in step' }))",
+      seed: 4,
     },
     {
       name: 'the poll of an empty spool is news',
       invariant: 11,
       find: "isShared: mailboxStorage !== 'separate'",
       replace: 'isShared: true',
+      seed: 3,
     },
     {
       name: 'the echo of a switch is news',
@@ -267,7 +281,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 14,
       find: '!isLive(member) || member === asker',
       replace: '!feed.isActive || member === asker',
-      seed: 2,
+      seed: 3,
     },
     {
       name: 'the only link between two groups stays outside the mesh',
@@ -281,7 +295,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 8,
       find: 'return message.signature.length > 0 &&',
       replace: 'return this.#parts.clock.now() > memberlist.self.health.appearedAt + 60_000 &&',
-      seed: 16,
+      seed: 31,
     },
     {
       name: 'each stall of a node starts its timeouts again',
@@ -302,6 +316,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: "if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
       replace:
         "const any = around.others().find((each) => isLive(each) && each.returnsAt !== undefined); if (any && !member.isConnected) return { reason: 'relay-restarts', until: deadlinesOf(any, around).deadAt }; if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
+      seed: 2,
     },
     {
       name: 'a change that needs no forwarding is not signed, so its copy cannot be passed on',
@@ -336,7 +351,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 15,
       find: 'agreed: isQuiet &&',
       replace: 'agreed: true ||',
-      seed: 116,
+      seed: 11,
     },
   ],
   lasting: [
@@ -345,12 +360,14 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 12,
       find: "loser.kind === 'deletion' || isCopy(loser, winner)",
       replace: 'true',
+      seed: 16,
     },
     {
       name: 'retired versions are not on disk',
       invariant: 12,
       find: 'store.keepGrowth(channel, growth)',
       replace: 'void 0',
+      seed: 98,
     },
     {
       name: 'a new write can be older than a forgotten deletion',
@@ -363,6 +380,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 13,
       find: 'key, winner.time + 1)',
       replace: 'key, this.#nextTime(channel, key))',
+      seed: 116,
     },
     {
       name: 'the expiry is no part of the entry',
@@ -375,36 +393,42 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 13,
       find: 'expiresAt - this.#bases.earliest',
       replace: 'expiresAt - this.#bases.own',
+      seed: 33,
     },
     {
       name: 'a signal is lost in a restart',
       invariant: 12,
       find: 'if (winner.isBound &&',
       replace: 'if (false &&',
+      seed: 164,
     },
     {
       name: 'a node relays only its own channels',
       invariant: 1,
       find: 'this.#registers.size < channelsMax',
       replace: 'this.#parts.states.has(channel)',
+      seed: 24,
     },
     {
       name: 'the time of a value begins when its message arrives',
       invariant: 16,
       find: 'const expiresAt = expiresAtOf(ttl, entry.time, estimateMs)',
       replace: 'const expiresAt = clock.wallMs() + ttl.ms',
+      seed: 8,
     },
     {
       name: 'a restart moves the expiry time',
       invariant: 16,
       find: 'expiresAtOf(ttl, entry.time, estimateOnDisk(ttl, kept))',
       replace: 'this.#parts.clock.wallMs() + ttl.ms',
+      seed: 21,
     },
     {
       name: 'a clock that is corrected leaves the values as they were',
       invariant: 16,
       find: 'this.#bases = bases',
       replace: '',
+      seed: 33,
     },
     {
       name: 'a value that has lost is shown during a join',
