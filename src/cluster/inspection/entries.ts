@@ -63,7 +63,12 @@ export function explain(node: Inspected, state: ClusterState, key: string): Expl
 /** When the value of a key expires, if this node knows that it does. */
 export function expiryOf(node: Inspected, state: ClusterState, key: string): ExpiryView {
   const channel = state.channel.name
-  if (isLasting(state.channel, key)) return lastingExpiry(node, node.lasting.valueOf(channel, key))
+  if (isLasting(state.channel, key)) {
+    // A value is shown until its timer has run, which can be a moment after its expiry.
+    const winner = node.lasting.winnerOf(channel, key)
+    const isShown = winner?.kind === 'value' && state.get(key) !== undefined
+    return lastingExpiry(node, isShown ? winner : undefined)
+  }
 
   const [first, ...others] = state.publishersOf(key)
   const isOnlyOwn = first === node.memberlist.self.feed && others.length === 0
