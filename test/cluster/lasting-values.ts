@@ -157,7 +157,7 @@ class History {
     this.#record(host, { id, value: undefined, time, victim })
   }
 
-  #record(host: Host, write: Omit<Write, 'at' | 'node' | 'expiresAt'>): void {
+  #record(host: Host, write: Omit<Write, 'at' | 'node' | 'expiresAt' | 'isMisdated'>): void {
     const { name, node } = host.server
     this.#log(
       name,

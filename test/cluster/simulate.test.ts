@@ -66,7 +66,10 @@ test.each([...seeds(30), 47, slowAtCrash, slowAndClosed])(
   },
 )
 
-test.each([...seeds(40), 119])(
+/** The clock of a new neighbour is behind, and a hidden value has been deleted meanwhile. */
+const hiddenAndDeleted = 800
+
+test.each([...seeds(40), 119, hiddenAndDeleted])(
   'invariants 1, 12, 13 and 16 hold in the random history %i of lasting values',
   async (seed) => {
     await simulateLasting(seed).catch((cause: Error) => {

@@ -29,6 +29,8 @@ export interface Write {
   readonly binding?: AbortController | undefined
   /** Its true end, if all clocks were right when it was written. */
   readonly expiresAt?: number | undefined
+  /** Its server was alone, with a clock that was behind. So its expiry time is too early. */
+  readonly isMisdated: boolean
 }
 
 export interface Host {
@@ -114,11 +116,12 @@ export class LastingOracle {
     node.addEventListener('change', ({ detail }) => onChange(detail))
   }
 
-  onWrite(author: Host, made: Omit<Write, 'at' | 'expiresAt'>): void {
+  onWrite(author: Host, made: Omit<Write, 'at' | 'expiresAt' | 'isMisdated'>): void {
     const at = this.clock.now()
     const hasTrueEnd =
       made.ttlMs !== undefined && this.#areClocksRight && author.release === undefined
-    const write = { ...made, at, expiresAt: hasTrueEnd ? at + made.ttlMs : undefined }
+    const isMisdated = author.server.clockOffsetMs < 0 && made.node.stats()['connections'] === 0
+    const write = { ...made, at, expiresAt: hasTrueEnd ? at + made.ttlMs : undefined, isMisdated }
     this.writes.push(write)
     this.#judge({ kind: 'written', viewer: author, id: write.id, write })
     author.knows.add(write)
@@ -282,7 +285,7 @@ export class LastingOracle {
   /** Whether a value must be shown, unless a later write has replaced it. */
   #isInForce(write: Write): boolean {
     if (!ends(write)) return true
-    if (write.ttlMs === undefined || write.binding !== undefined) return false
+    if (write.ttlMs === undefined || write.binding !== undefined || write.isMisdated) return false
     if (this.clock.now() >= write.at + write.ttlMs) return false
     return this.#hasAuthor(write) || (write.expiresAt !== undefined && this.#areClocksRight)
   }

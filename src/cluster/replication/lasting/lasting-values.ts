@@ -179,8 +179,7 @@ export class LastingValues {
     if (!isComparing) return this.#commit(key, feed.entity)
 
     this.#store(key)
-    const id = idOf(key)
-    if (!this.#withheld.has(id)) this.#withheld.set(id, { ...key, peer: from, shown })
+    this.#withhold(key, from, shown)
   }
 
   /** Call it when the own feed has a new entry of a key, or has withdrawn it. */
@@ -226,7 +225,13 @@ export class LastingValues {
 
   /** Call it when a clock can have been set. */
   checkClocks(): void {
-    if (this.expiryClock.update()) this.#parts.events.run(this.#showAll([...this.#timers.values()]))
+    if (!this.expiryClock.update()) return
+    const expiring = [...this.#timers.values()]
+
+    // The clock of a new neighbour can bring back a hidden value that its sync is about to delete.
+    const [peer] = this.#comparing
+    if (peer === undefined) this.#parts.events.run(this.#showAll(expiring))
+    else for (const key of expiring) this.#withhold(key, peer, this.#versionsOf(key))
   }
 
   /** Forgets the oldest deletions above the limit. Call it now and then. */
@@ -344,6 +349,11 @@ export class LastingValues {
     if (shown === undefined || shown.isBound) {
       this.#parts.events.emit({ type: 'lasting-key-unsettled', channel, key })
     }
+  }
+
+  #withhold({ channel, key }: Key, peer: string, shown: readonly Version[]): void {
+    const id = idOf({ channel, key })
+    if (!this.#withheld.has(id)) this.#withheld.set(id, { channel, key, peer, shown })
   }
 
   *#showAll(keys: readonly Key[]): Work {
