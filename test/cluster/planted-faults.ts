@@ -14,7 +14,7 @@ export interface Fault {
   readonly seed?: number
 }
 
-export type Kind = 'network' | 'bridge' | 'sites' | 'topologies' | 'lasting'
+export type Kind = 'network' | 'bridge' | 'sites' | 'topologies' | 'lasting' | 'scenes'
 
 export const faults: Record<Kind, readonly Fault[]> = {
   network: [
@@ -50,13 +50,6 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 5,
       find: 'Math.min(quietAt, probe?.suspectAt ?? quietAt)',
       replace: 'Infinity',
-    },
-    {
-      name: 'a node that stood still blames the others',
-      invariant: 9,
-      find: 'Math.max(0, this.#machineMs - this.#stalledMs - this.#dueAt - slackMs)',
-      replace: '0',
-      seed: 81,
     },
     {
       name: 'the states of a server that restarts are not held',
@@ -123,21 +116,6 @@ export const faults: Record<Kind, readonly Fault[]> = {
       seed: 4,
     },
     {
-      name: 'twins with one incarnation are not ordered by their peer IDs',
-      invariant: 5,
-      find: 'laterBy === 0 ? a.peer > b.peer',
-      replace: 'laterBy === 0 ? false',
-      servers: 3,
-      seed: 107,
-    },
-    {
-      name: 'a node that was suspended at the end of a suspicion gives its verdict at once',
-      invariant: 9,
-      find: 'probe?.recoveredAt ?? 0',
-      replace: '0',
-      seed: 55,
-    },
-    {
       name: 'an acknowledged value is not on disk',
       invariant: 8,
       find: 'this.#keep(`entry/${channel.name}/${key}`,',
@@ -195,13 +173,6 @@ export const faults: Record<Kind, readonly Fault[]> = {
       replace: 'const overdraft = 1',
       servers: 3,
       seed: 20,
-    },
-    {
-      name: 'a node that heard more of a silent server ignores the suspicion',
-      invariant: 5,
-      find: 'health.publishedHeartbeat > suspicion.heartbeat',
-      replace: 'health.heartbeat > suspicion.heartbeat',
-      seed: 10,
     },
     {
       name: 'a wrong clock is not named',
@@ -327,20 +298,6 @@ export const faults: Record<Kind, readonly Fault[]> = {
       seed: 2,
     },
     {
-      name: 'a replaced run with a slow link lengthens the timeouts',
-      invariant: 5,
-      find: "feed.isActive || status === 'alive'",
-      replace: 'true',
-      seed: 179,
-    },
-    {
-      name: 'a slow link that stays closed lengthens the timeouts',
-      invariant: 5,
-      find: '!link.isNear && isDirect ?',
-      replace: '!link.isNear ?',
-      seed: 797,
-    },
-    {
       name: 'both servers of a pair have a vote',
       invariant: 14,
       find: 'if (partner === undefined) return 1',
@@ -435,6 +392,46 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 12,
       find: "via === 'sync' && this.#comparing.has(from)",
       replace: 'false',
+      seed: 201,
+    },
+  ],
+  scenes: [
+    {
+      name: 'a node that stood still blames the others',
+      invariant: 9,
+      find: 'Math.max(0, this.#machineMs - this.#stalledMs - this.#dueAt - slackMs)',
+      replace: '0',
+    },
+    {
+      name: 'twins with one incarnation are not ordered by their peer IDs',
+      invariant: 1,
+      find: 'laterBy === 0 ? a.peer > b.peer',
+      replace: 'laterBy === 0 ? false',
+    },
+    {
+      name: 'a node that was suspended at the end of a suspicion gives its verdict at once',
+      invariant: 9,
+      find: 'probe?.recoveredAt ?? 0',
+      replace: '0',
+    },
+    {
+      name: 'a node that heard more of a silent server ignores the suspicion',
+      invariant: 5,
+      find: 'health.publishedHeartbeat > suspicion.heartbeat',
+      replace: 'health.heartbeat > suspicion.heartbeat',
+      seed: 4,
+    },
+    {
+      name: 'a replaced run with a slow link lengthens the timeouts',
+      invariant: 5,
+      find: "feed.isActive || status === 'alive'",
+      replace: 'true',
+    },
+    {
+      name: 'a slow link that stays closed lengthens the timeouts',
+      invariant: 5,
+      find: '!link.isNear && isDirect ?',
+      replace: '!link.isNear ?',
     },
   ],
 }

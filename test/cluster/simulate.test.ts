@@ -1,6 +1,7 @@
 import { test } from 'vitest'
 import { simulateLasting } from './lasting-values.ts'
 import { simulate } from './one-network.ts'
+import { simulateScenes } from './scenes.ts'
 import { simulateSites } from './sites.ts'
 import { simulateTopology } from './topologies.ts'
 
@@ -48,13 +49,7 @@ test.each([1, 2, 3, 4, 5, 6, beyondRelay])(
 
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
 
-/**
- * A link looks slow, and then its server crashes or it stays closed. `faults.ts` plants both
- * faults, and begins at these seeds.
- */
-const [slowAtCrash, slowAndClosed] = [179, 797]
-
-test.each([...seeds(30), 47, slowAtCrash, slowAndClosed])(
+test.each([...seeds(30), 47, 179, 797])(
   'invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i',
   async (seed) => {
     await simulateTopology(seed).catch((cause: Error) => {
@@ -80,3 +75,5 @@ test.each([...seeds(40), 119, hiddenAndDeleted])(
     })
   },
 )
+
+test.each(seeds(5))('invariants 1, 5 and 9 hold in the scenes with seed %i', simulateScenes)

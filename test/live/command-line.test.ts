@@ -283,7 +283,11 @@ test('the last states of a server that has ended are known until it is forgotten
     code: 2,
     err: 'lampfield: beta is alive: stop its node first\n',
   })
-  expect(await beta('forget', 'Alpha')).toEqual({ code: 0, out: '', err: '' })
+  expect(await beta('forget', 'Alpha')).toEqual({
+    code: 0,
+    out: 'deleted its mailboxes on all servers: 100@default\n',
+    err: '',
+  })
   await until(async () => !(await beta('members')).out.includes('alpha'))
   expect(await beta('forget', 'alpha')).toMatchObject({
     code: 1,

@@ -232,7 +232,7 @@ export class LastingOracle {
     if (seen.kind !== 'at-rest' || newest === undefined || seen.shown === newest) return
     const rivals = ofKey.filter((write) => write !== newest && write.time >= newest.time)
     const isExplained = rivals.some((rival) => rival === seen.shown || empties(rival, newest))
-    if (!isExplained && this.#isInForce(newest)) {
+    if (!isExplained && this.#isInForce(newest, viewer)) {
       yield `shows ${seen.shown?.value} in place of ${newest.value}`
     }
   }
@@ -283,11 +283,20 @@ export class LastingOracle {
   }
 
   /** Whether a value must be shown, unless a later write has replaced it. */
-  #isInForce(write: Write): boolean {
+  #isInForce(write: Write, viewer: Host): boolean {
     if (!ends(write)) return true
     if (write.ttlMs === undefined || write.binding !== undefined || write.isMisdated) return false
-    if (this.clock.now() >= write.at + write.ttlMs) return false
+    if (this.clock.now() >= write.at + write.ttlMs || this.#knowsOnlyFastClocks(viewer))
+      return false
     return this.#hasAuthor(write) || (write.expiresAt !== undefined && this.#areClocksRight)
+  }
+
+  /** Such a node cannot tell that its clock is wrong. A relay always has the right time. */
+  #knowsOnlyFastClocks({ server: { node } }: Host): boolean {
+    const heard = node.members().filter(({ status, connected }) => status === 'self' || connected)
+    const isFast = (name: string): boolean =>
+      this.hosts.some(({ server }) => server.name === name && server.clockOffsetMs > 0)
+    return heard.every(({ name }) => isFast(name))
   }
 
   #judgeAll(

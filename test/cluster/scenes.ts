@@ -1,0 +1,146 @@
+/**
+ * Short histories of situations that the long ones meet only once in hundreds of seeds. The seed
+ * chooses the timing. `npm run simulate -- --scenes` runs all of them for each seed.
+ */
+import assert from 'node:assert/strict'
+import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+
+const scenes = [
+  twins,
+  silentAfterCheck,
+  stall,
+  stallDuringSuspicion,
+  closedSlowLink,
+  replacedSlowRun,
+]
+
+/** Throws if invariant 1, 5 or 9 does not hold. */
+export async function simulateScenes(seed: number): Promise<void> {
+  for (const scene of scenes) await scene(new VirtualCluster({ seed }))
+}
+
+/** A disk is copied, and both servers start with one incarnation. */
+async function twins(cluster: VirtualCluster): Promise<void> {
+  const servers = await cluster.add(2, { entityId: entityIdOf(1) })
+  for (const server of servers) await server.stop()
+  for (const [index, server] of servers.entries()) {
+    server.disk.set('incarnation', Date.UTC(2100, 0))
+    await server.start()
+    await server.node.set('device_state', 'lamp', index === 0 ? 'INUSE' : 'RINGING')
+  }
+
+  await cluster.pass(5000)
+  const shown = servers.map(({ node }) => node.get('device_state', 'lamp'))
+  assert.ok(shown[0] === shown[1], `invariant 1: twins show ${shown.join()}`)
+}
+
+/** A check gives each node another heartbeat of a server, which then loses power. */
+async function silentAfterCheck(cluster: VirtualCluster): Promise<void> {
+  const [silent, ...viewers] = await withLamps(cluster.add(8))
+  await cluster.pass(3000 + 1000 * cluster.random())
+  void silent!.node.check()
+  await cluster.pass(50)
+  await expectDropped(silent!, viewers, 3000)
+}
+
+/** A node stands still for long enough that the others close their connections. */
+async function stall(cluster: VirtualCluster): Promise<void> {
+  const [stalling] = await withLamps(cluster.add(2))
+  await cluster.pass(3000 + 1000 * cluster.random())
+  await expectNoLoss(stalling!, () => suspend(stalling!, 10_000 * cluster.random()))
+}
+
+/** A node is suspended just before its verdict, and the network returns meanwhile. */
+async function stallDuringSuspicion(cluster: VirtualCluster): Promise<void> {
+  const [stalling, other] = await withLamps(cluster.add(2))
+  await cluster.pass(3000)
+  // On a network that loses packets, a new connection takes its time.
+  cluster.hub.loss = 0.02
+  cluster.hub.partition([stalling!.name])
+  stalling!.network.disconnect(other!.node.peer)
+  await cluster.pass(1400 + 200 * cluster.random())
+
+  await expectNoLoss(stalling!, async () => {
+    cluster.clock.after(1000, () => cluster.hub.heal())
+    await suspend(stalling!, 1000 + 3000 * cluster.random())
+  })
+}
+
+/** A link was slow when it closed, and its server is relayed since. */
+async function closedSlowLink(cluster: VirtualCluster): Promise<void> {
+  const [, office] = await withLamps(cluster.add(2))
+  const { slow, victim, viewer } = await addSlowAndQuickBranches(cluster)
+
+  cluster.hub.cut(office!.name, slow.server.name)
+  slow.line.delayMs = 0
+  await cluster.pass(90_000)
+  await expectDropped(victim, [viewer], 20_000)
+}
+
+/**
+ * A link is quick again, and its server loses power before it has told so. Then it starts again.
+ */
+async function replacedSlowRun(cluster: VirtualCluster): Promise<void> {
+  const [office] = await withLamps(cluster.add(1))
+  const { slow, victim, viewer } = await addSlowAndQuickBranches(cluster)
+
+  slow.line.delayMs = 0
+  await cluster.waitFor(() => office!.node.members()[1]!.silenceMaxMs === 15_000, 60_000)
+  slow.server.kill({ power: true })
+  await slow.server.start()
+  await cluster.pass(1000 * cluster.random())
+  await expectDropped(victim, [viewer], 45_000)
+}
+
+async function withLamps(starting: Promise<VirtualServer[]>): Promise<VirtualServer[]> {
+  const servers = await starting
+  for (const { node, name } of servers) await node.set('device_state', name, 'INUSE')
+  return servers
+}
+
+/** Behind NAT, so that branches reach each other only through the head office. */
+async function addBranch(cluster: VirtualCluster) {
+  const line = cluster.hub.line([`server${cluster.servers.length + 1}`], { nat: true })
+  const [server] = await withLamps(cluster.add(1, { peers: ['server1'] }))
+  return { line, server: server! }
+}
+
+async function addSlowAndQuickBranches(cluster: VirtualCluster) {
+  const slow = await addBranch(cluster)
+  const { server: victim } = await addBranch(cluster)
+  const { server: viewer } = await addBranch(cluster)
+  await cluster.pass(10_000)
+  slow.line.delayMs = 3500
+  await cluster.pass(20_000)
+  return { slow, victim, viewer }
+}
+
+async function suspend({ cluster, name }: VirtualServer, ms: number): Promise<void> {
+  cluster.hub.pause(name)
+  await cluster.pass(ms)
+  cluster.hub.resume(name)
+  await cluster.pass(5000)
+}
+
+async function expectNoLoss({ node, name }: VirtualServer, disturb: () => Promise<void>) {
+  const lost: string[] = []
+  node.addEventListener('change', ({ detail: { key, after } }) => {
+    if (after === undefined) lost.push(key)
+  })
+
+  await disturb()
+  assert.ok(lost.length === 0, `invariant 9: ${name} lost the lamp of ${lost.join()}`)
+}
+
+async function expectDropped(victim: VirtualServer, viewers: readonly VirtualServer[], ms: number) {
+  const showing = (): string[] =>
+    viewers.filter(({ node }) => node.get('device_state', victim.name)).map(({ name }) => name)
+  assert.equal(showing().length, viewers.length)
+
+  victim.kill({ power: true })
+  const tookMs = await victim.cluster.until(() => showing().length === 0, ms, 100)
+  assert.ok(
+    tookMs !== undefined,
+    `invariant 5: ${showing().join()} did not drop ${victim.name} in ${ms} ms`,
+  )
+}
