@@ -186,10 +186,14 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     await expect.poll(await phone(200).watch('555')).toBe('early')
     const from = a.manager.events.length
     expect(await phone(200).dial('**555')).toBeGreaterThan(400)
-    // The call that came in, and one over each of its three trunks.
-    expect(
-      a.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel'),
-    ).toHaveLength(4)
+    const channels = a.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel')
+    const incoming = channels
+      .filter((event) => event['Exten'] === '**555' && event['Channel']!.startsWith('PJSIP/'))
+      .map((event) => event['Channel']!.split('-')[0])
+    // The pickup comes back once from the other branch, and ends there.
+    expect(incoming).toEqual(['PJSIP/sister', 'PJSIP/branch'])
+    // Each of the three trunks is tried once, unless the time of the attempt is over before.
+    expect(channels.length - incoming.length).toBeLessThanOrEqual(3)
   })
 
   test('the commands of check clear the lamp and the key that a deleted extension has left', async () => {

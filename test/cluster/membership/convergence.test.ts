@@ -428,8 +428,9 @@ test('invariant 15: a check names a neighbour that has the states of a server th
   await start(a)
   await cluster.pass(10_000)
   const { agreed, members } = await cluster.letRun(a.node.check())
-  expect([agreed, members[0]!.findings]).toEqual([
-    false,
-    [expect.stringContaining('that this node does not hear')],
+  expect(agreed).toBe(false)
+  expect(members[0]!.findings).toEqual([
+    expect.stringContaining('that this node does not hear'),
+    'it shows "INUSE" for "server3" in device_state, and this node nothing',
   ])
 })
