@@ -231,13 +231,6 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'leastMs: silenceMs',
       replace: 'leastMs: Infinity',
     },
-    {
-      name: 'the answer of a relay ends the states beyond an outage',
-      invariant: 10,
-      find: 'graceMs: heartbeatMs + 1000',
-      replace: 'graceMs: 0',
-      seed: 19,
-    },
   ],
   topologies: [
     {
@@ -420,6 +413,12 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'health.publishedHeartbeat > suspicion.heartbeat',
       replace: 'health.heartbeat > suspicion.heartbeat',
       seed: 4,
+    },
+    {
+      name: 'the answer of a relay ends the states beyond an outage',
+      invariant: 10,
+      find: 'graceMs: heartbeatMs + 1000',
+      replace: 'graceMs: 0',
     },
     {
       name: 'a replaced run with a slow link lengthens the timeouts',

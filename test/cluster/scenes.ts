@@ -10,11 +10,12 @@ const scenes = [
   silentAfterCheck,
   stall,
   stallDuringSuspicion,
+  outages,
   closedSlowLink,
   replacedSlowRun,
 ]
 
-/** Throws if invariant 1, 5 or 9 does not hold. */
+/** Throws if invariant 1, 5, 9 or 10 does not hold. */
 export async function simulateScenes(seed: number): Promise<void> {
   for (const scene of scenes) await scene(new VirtualCluster({ seed }))
 }
@@ -47,7 +48,7 @@ async function silentAfterCheck(cluster: VirtualCluster): Promise<void> {
 async function stall(cluster: VirtualCluster): Promise<void> {
   const [stalling] = await withLamps(cluster.add(2))
   await cluster.pass(3000 + 1000 * cluster.random())
-  await expectNoLoss(stalling!, () => suspend(stalling!, 10_000 * cluster.random()))
+  await expectNoLoss(9, [stalling!], () => suspend(stalling!, 10_000 * cluster.random()))
 }
 
 /** A node is suspended just before its verdict, and the network returns meanwhile. */
@@ -60,9 +61,32 @@ async function stallDuringSuspicion(cluster: VirtualCluster): Promise<void> {
   stalling!.network.disconnect(other!.node.peer)
   await cluster.pass(1400 + 200 * cluster.random())
 
-  await expectNoLoss(stalling!, async () => {
+  await expectNoLoss(9, [stalling!], async () => {
     cluster.clock.after(1000, () => cluster.hub.heal())
     await suspend(stalling!, 1000 + 3000 * cluster.random())
+  })
+}
+
+/** The link of a branch is out, and one of its servers is relayed by the other one. */
+async function outages(cluster: VirtualCluster): Promise<void> {
+  await withLamps(cluster.add(1))
+  const line = cluster.hub.line(['server2', 'server3'], {
+    roundTripMs: 100,
+    kbitPerSecond: 1000,
+    nat: true,
+  })
+  cluster.hub.cut('server1', 'server3')
+  await withLamps(cluster.add(2, { peers: ['server1'] }))
+  await addBranch(cluster)
+  await cluster.pass(12_000)
+
+  await expectNoLoss(10, cluster.servers, async () => {
+    for (let round = 0; round < 4; round += 1) {
+      line.isOut = true
+      await cluster.pass(10_000)
+      line.isOut = false
+      await cluster.pass(12_000 + 1000 * cluster.random())
+    }
   })
 }
 
@@ -122,14 +146,20 @@ async function suspend({ cluster, name }: VirtualServer, ms: number): Promise<vo
   await cluster.pass(5000)
 }
 
-async function expectNoLoss({ node, name }: VirtualServer, disturb: () => Promise<void>) {
-  const lost: string[] = []
-  node.addEventListener('change', ({ detail: { key, after } }) => {
-    if (after === undefined) lost.push(key)
-  })
+async function expectNoLoss(
+  invariant: number,
+  viewers: readonly VirtualServer[],
+  disturb: () => Promise<void>,
+) {
+  const losses: string[] = []
+  for (const { node, name } of viewers) {
+    node.addEventListener('change', ({ detail: { key, after } }) => {
+      if (after === undefined) losses.push(`${name} lost the lamp of ${key}`)
+    })
+  }
 
   await disturb()
-  assert.ok(lost.length === 0, `invariant 9: ${name} lost the lamp of ${lost.join()}`)
+  assert.ok(losses.length === 0, `invariant ${invariant}: ${losses.join(', ')}`)
 }
 
 async function expectDropped(victim: VirtualServer, viewers: readonly VirtualServer[], ms: number) {

@@ -29,13 +29,7 @@ test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), ...further])(
   },
 )
 
-/**
- * The link of a branch is out, and one of its servers asks the other one for those beyond.
- * `faults.ts` plants the fault.
- */
-const beyondRelay = 19
-
-test.each([1, 2, 3, 4, 5, 6, beyondRelay])(
+test.each([1, 2, 3, 4, 5, 6, 19])(
   'invariants 1, 5, 9 and 10 hold in the random history %i of several sites',
   async (seed) => {
     await simulateSites(seed).catch((cause: Error) => {
@@ -76,4 +70,4 @@ test.each([...seeds(40), 119, hiddenAndDeleted])(
   },
 )
 
-test.each(seeds(5))('invariants 1, 5 and 9 hold in the scenes with seed %i', simulateScenes)
+test.each(seeds(5))('invariants 1, 5, 9 and 10 hold in the scenes with seed %i', simulateScenes)
