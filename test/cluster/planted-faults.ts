@@ -12,9 +12,11 @@ export interface Fault {
   readonly servers?: number
   /** The search begins at this seed, which has found the fault before. Default 1. */
   readonly seed?: number
+  /** For a fault that no history reaches: a part of the title of the test that finds it. */
+  readonly test?: string
 }
 
-export type Kind = 'network' | 'bridge' | 'sites' | 'topologies' | 'lasting' | 'scenes'
+export type Kind = 'network' | 'bridge' | 'sites' | 'topologies' | 'lasting' | 'scenes' | 'tests'
 
 export const faults: Record<Kind, readonly Fault[]> = {
   network: [
@@ -431,6 +433,36 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 5,
       find: '!link.isNear && isDirect ?',
       replace: '!link.isNear ?',
+    },
+  ],
+  tests: [
+    {
+      name: 'an own value of release 0.4 that has lost is not retired',
+      invariant: 12,
+      find: 'this.#retireLostOwnEntry(key)',
+      replace: '',
+      test: 'under release 0.4 does not return',
+    },
+    {
+      name: 'the checksum of a record is not verified',
+      invariant: 17,
+      find: '&& sum === sumOf(name, json)',
+      replace: '',
+      test: 'a changed bit does not reach',
+    },
+    {
+      name: 'all values go to a node of release 0.4 in each sync',
+      invariant: 7,
+      find: 'exchanged.sentIn === state ||',
+      replace: '',
+      test: 'comes to rest',
+    },
+    {
+      name: 'a check compares only the feeds',
+      invariant: 15,
+      find: 'states.take(inquiry, response.shown ?? [])',
+      replace: '[]',
+      test: 'names a key and both values',
     },
   ],
 }
