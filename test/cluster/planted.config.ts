@@ -22,4 +22,5 @@ const config: ViteUserConfig = defineConfig({
   test: { include: ['test/cluster/**/{agreement,damage}.test.ts'], testTimeout: 1_500_000 },
 })
 
+// oxlint-disable-next-line import/no-default-export -- Vitest reads its configuration from the default export.
 export default config
