@@ -32,7 +32,7 @@ export class OwnFeed extends Feed {
   readonly #entryCounts = new Map<string, number>()
   readonly #outbox = new Outbox()
   /** The keys that still have to be copied from the old segment. */
-  #uncopied: Iterator<Key> = [].values()
+  #uncopied: Iterator<Key> | undefined
 
   constructor(readonly identity: Identity) {
     super(identity.peerId)
@@ -129,7 +129,7 @@ export class OwnFeed extends Feed {
       ...key,
       text: this.textOf(key.channel, key.key) ?? withdrawn,
     }))
-    this.old = undefined
+    this.#dropOldSegment()
     this.current = new Segment(length + 1)
     for (let first = 0; first < entries.length; first += copiesPerCommit.busy) {
       this.current.write(entries.slice(first, first + copiesPerCommit.busy))
@@ -146,17 +146,24 @@ export class OwnFeed extends Feed {
     this.#uncopied = this.old.keys()
   }
 
+  #dropOldSegment(): void {
+    this.old = undefined
+    // A generator keeps its object in memory, also after its last value.
+    this.#uncopied = undefined
+  }
+
   /** Takes up to `count` entries out of the old segment, and drops it after the last one. */
   #takeCopies(count: number): Change[] {
     const { old } = this
-    if (old === undefined) return []
+    const uncopied = this.#uncopied
+    if (old === undefined || uncopied === undefined) return []
 
     const copies: Change[] = []
     const budget = new Budget({ ...commitMax, changes: count })
     while (budget.isLeft) {
-      const next = this.#uncopied.next()
+      const next = uncopied.next()
       if (next.done === true) {
-        this.old = undefined
+        this.#dropOldSegment()
         break
       }
 

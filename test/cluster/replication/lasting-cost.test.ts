@@ -75,14 +75,38 @@ test.for([0, 100])(
 )
 
 /** A million take some minutes. */
+function heapBytes(): number {
+  setFlagsFromString('--expose-gc')
+  runInNewContext('gc')()
+  return process.memoryUsage().heapUsed
+}
+
+test('invariant 7: a compaction frees the old segment of the own feed', async () => {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [{ node }] = (await cluster.add(1)) as Servers
+  async function setDevices(count: number, state: 'INUSE' | 'RINGING'): Promise<void> {
+    for (let number = 0; number < count; number += 1) {
+      void node.set('device_state', `PJSIP/${number}`, state)
+    }
+    await cluster.pass(90_000)
+  }
+
+  const emptyBytes = heapBytes()
+  await setDevices(50_000, 'INUSE')
+  const filledBytes = heapBytes() - emptyBytes
+
+  // A compaction begins when the overwritten values outnumber the live ones.
+  await setDevices(50_000, 'RINGING')
+  await setDevices(5000, 'INUSE')
+  expect(heapBytes() - emptyBytes).toBeLessThan(1.4 * filledBytes)
+})
+
 const names = Number(process.env['NAMES'] ?? 150_000)
 
 test(
   `invariant 7: memory and disk stay flat over ${names} names`,
   { timeout: 10 * names },
   async () => {
-    setFlagsFromString('--expose-gc')
-    const heap = (): number => (runInNewContext('gc')(), process.memoryUsage().heapUsed)
     const cluster = new VirtualCluster({ seed: 1 })
     const [server] = (await cluster.add(1, { channels: [db] })) as Servers
     const sizes: (readonly [heap: number, disk: number])[] = []
@@ -92,7 +116,7 @@ test(
       if (number % 500 === 0) await cluster.pass(100)
       if (number !== 50_000 && number !== names) continue
       await cluster.pass(65_000)
-      sizes.push([heap(), bytesOn(server)])
+      sizes.push([heapBytes(), bytesOn(server)])
     }
     expect(server.disk.size).toBeLessThan(deletionsMax + 200)
     expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(5e6)
