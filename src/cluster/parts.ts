@@ -89,6 +89,7 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
     detector,
     replica,
     seeds,
+    diagnosis,
     client,
     scheduler,
     store,

@@ -256,9 +256,12 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     t.expect(await branch.run(hasAlarm, 'MTU')).toBe(true)
   })
 
-  test('the alarm also comes when the handshake succeeds, and the first packet after it is too large', async (t) => {
-    // The handshake fits into 300 bytes, and the response of identify needs more than 650.
-    const { host, lines } = await connect(t, { mtu: 576 })
+  // The handshake fits into 300 bytes, and the response of identify needs more than 650.
+  test.for([
+    ['identify', 576],
+    ['the first sync', 700],
+  ] as const)('a node joins alone, with the alarm, when a tunnel drops %s', async ([, mtu], t) => {
+    const { host, lines } = await connect(t, { mtu })
     await start(t, host, 'office')
     const branch = await start(t, lines[0]!.host, 'branch')
     await branch.until(({ node }) => node.hasJoined())
