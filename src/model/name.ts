@@ -29,7 +29,8 @@ export function matcher(...patterns: readonly string[]): (name: string) => boole
 
 /** Searches the pieces from left to right and never goes back, so that no pattern is slow. */
 function matches(name: string, pieces: readonly string[]): boolean {
-  const [first = '', last = ''] = [pieces[0], pieces.at(-1)]
+  const first = pieces[0] ?? ''
+  const last = pieces.at(-1) ?? ''
   if (pieces.length === 1) return name === first
   const end = name.length - last.length
   let from = first.length

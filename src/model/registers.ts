@@ -71,7 +71,8 @@ export class Registers {
     const isRetired = this.#isRetired(version)
     if (isRetired && losers.length === 0) return false
 
-    this.#set(key, isRetired ? tied : [...tied, version])
+    // A spread would reserve room for 16 more versions of each key.
+    this.#set(key, isRetired ? tied : tied.concat(version))
     return true
   }
 

@@ -180,7 +180,7 @@ export class Author {
     const entry = own.get(channel.name, key)
     if (entry === undefined) return
     const isNews = entry.value === null && lasting.isOwnNewest(where) && now < since + deletionMs
-    if (isNews) this.#deletions.set(id, { ...where, since })
+    if (isNews) this.#deletions.set(id, { since, ...where })
     else this.#replace(channel, key, undefined)?.catch(reportedElsewhere)
   }
 
@@ -234,7 +234,7 @@ export class Author {
     const { expiryClock } = this.#parts.lasting
     const ttl =
       ttlMs === undefined ? undefined : { ms: ttlMs, expiresAt: expiryClock.expiresAtFor(ttlMs) }
-    return { ...this.#stamper.nextDot(channel.name), ttl, isBound: signal !== undefined }
+    return { ttl, isBound: signal !== undefined, ...this.#stamper.nextDot(channel.name) }
   }
 
   #onLifetimeOver(where: Key): void {
@@ -255,7 +255,7 @@ export class Author {
   }
 
   #delete(channel: AnyChannel, key: string, time: number): Promise<unknown> | undefined {
-    const stamp = { ...this.#stamper.deletionDot(), ttl: undefined, isBound: false }
+    const stamp = { ttl: undefined, isBound: false, ...this.#stamper.deletionDot() }
     this.#deletions.delete(idOf({ channel: channel.name, key }))
     return this.#replace(channel, key, { value: null, time, stamp })
   }

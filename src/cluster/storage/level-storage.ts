@@ -2,7 +2,7 @@
 import { cp, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { BatchOperation, ClassicLevel } from 'classic-level'
+import type { ClassicLevel } from 'classic-level'
 import { LampfieldError } from '../../model/error.ts'
 import { version } from '../version.ts'
 import { damaged, isDiskFull, notKept, unusable } from './errors.ts'
@@ -24,7 +24,6 @@ const formatFile = 'FORMAT'
 const namesMax = 3
 
 type Level = ClassicLevel
-type Operation = BatchOperation<Level, string | Buffer, string>
 
 /** Opens the store in a directory, and creates both if they are missing. */
 export async function openLevelStorage(directory: string): Promise<Storage> {
@@ -127,20 +126,22 @@ class LevelStorage implements Storage {
     const [totalText = '0', ...oldTexts] = await level.getMany([totalName, ...names])
     let total = foundTotal ?? Number.parseInt(totalText, 10)
 
-    const batch: Operation[] = damaged.map((key) => ({ type: 'del', key, keyEncoding: 'buffer' }))
+    const batch = level.batch()
+    for (const name of damaged) batch.del(name, { keyEncoding: 'buffer' })
     const leftOut = new Set(damaged.map(String))
 
     for (const [index, key] of names.entries()) {
       const value = values.get(key)
       const text = value === undefined ? undefined : sealed(key, value)
-      batch.push(text === undefined ? { type: 'del', key } : { type: 'put', key, value: text })
+      if (text === undefined) batch.del(key)
+      else batch.put(key, text)
 
       if (!leftOut.has(key)) total ^= writtenSumOf(oldTexts[index])
       total ^= writtenSumOf(text)
     }
 
-    batch.push({ type: 'put', key: totalName, value: sealed(totalName, total) })
-    await level.batch(batch, { sync: true })
+    batch.put(totalName, sealed(totalName, total))
+    await batch.write({ sync: true })
   }
 
   async #opened(): Promise<Level> {

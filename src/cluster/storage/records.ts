@@ -16,8 +16,11 @@ const sumLength = 16
 export function sealed(name: string, value: unknown): string {
   const json = JSON.stringify(value)
   const sum = sumOf(name, json)
-  const digitAt = (index: number): string => digits.charAt((sum >>> (2 * index)) & 3)
-  return json + Array.from({ length: sumLength }, (_, index) => digitAt(index)).join('')
+
+  let text = json
+  for (let index = 0; index < sumLength; index += 1)
+    text += digits.charAt((sum >>> (2 * index)) & 3)
+  return text
 }
 
 type Unsealed =
