@@ -109,8 +109,11 @@ export class OwnFeed extends Feed {
       suspects,
       goodbye,
     }
-    this.head = { ...head, signature: this.identity.sign(Head.encode(head)) }
-    return { ...this.head, first: length, updates: [] }
+    const signature = this.identity.sign(Head.encode(head))
+
+    // Node.js 20 is slow to add fields after a spread.
+    this.head = { signature, ...head }
+    return { first: length, updates: [], ...this.head }
   }
 
   /**

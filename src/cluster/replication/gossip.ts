@@ -165,7 +165,7 @@ export class Gossip {
    */
   #publish(message: Message): void {
     const { memberlist, network, clock } = this.#parts
-    const gossip = { ...message, view: memberlist.view }
+    const gossip = { view: memberlist.view, ...message }
     const whole = GossipMessage.encode(gossip)
     const fits =
       whole.length <= messageMaxBytes.far ||
