@@ -11,7 +11,9 @@ export const workerFile: string = `${process.cwd()}/bench/node_modules/.cache/wo
 /** What the built file of a checkout exports. */
 export type Built = typeof import('lampfield') &
   typeof import('lampfield/testing') &
-  typeof import('../src/control/server.ts')
+  typeof import('../src/control/server.ts') &
+  // Releases up to 0.5 lack this file.
+  Partial<typeof import('../src/cli/daemon/heap.ts')>
 
 /**
  * `source` is the directory of a checkout, or a git revision. Returns the built file. The program
@@ -24,7 +26,8 @@ export async function buildLampfield(source: string, name: string): Promise<stri
   const outfile = `${cache}/${name}.mjs`
   const common = { bundle: true, platform: 'node', format: 'esm', logLevel: 'warning' } as const
   const whole = { ...common, external: ['classic-level'], banner: { js: banner } }
-  const contents = ['index', 'testing', 'control/server']
+  const contents = ['index', 'testing', 'control/server', 'cli/daemon/heap']
+    .filter((file) => existsSync(`${checkout}/src/${file}.ts`))
     .map((file) => `export * from './src/${file}.ts'`)
     .join('\n')
   const outdir = dirname(programOf(outfile))

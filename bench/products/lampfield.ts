@@ -6,8 +6,8 @@ import type { Group, Place, Product, Publish, Seen } from './product.ts'
 const silent = { error() {}, warn() {}, info() {}, debug() {} }
 
 /**
- * The program adds a data directory, and its HTTP server with the history of all changes and the
- * metrics.
+ * The program adds a data directory, its HTTP server with the history of all changes and the
+ * metrics, and its setting of the garbage collector.
  */
 const lampfieldAs = (form: 'library' | 'program'): Product => ({
   encryption: 'cluster key, noise',
@@ -32,12 +32,14 @@ const lampfieldAs = (form: 'library' | 'program'): Product => ({
       settings: () => [],
       hints: () => new Map(),
     }
-    if (form === 'program')
+    if (form === 'program') {
       await new built.ControlServer(node, {
         ...program,
         entriesMax: 250_000,
         logLevel: { level: 'info' },
       }).start()
+      built.keepHeapSmall?.()
+    }
     return (key, value) =>
       void (value === ''
         ? node.unset('device_state', key)

@@ -99,6 +99,8 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   const app: App = fastify({
     bodyLimit: requestMaxBytes,
     routerOptions: { maxParamLength: nameMaxCharacters },
+    // With a serializer from the start, Fastify does not load its own.
+    schemaController: { compilersFactory: { buildSerializer: () => () => JSON.stringify } },
     // For a path with a wrong %.
     frameworkErrors: (error, request, reply) => app.errorHandler(error, request, reply),
   }).withTypeProvider<TypeBoxTypeProvider>()
@@ -117,7 +119,6 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
       url: url.replace('*', ':name'),
     }),
   })
-  app.setSerializerCompiler(() => JSON.stringify)
   acceptBodies(app)
   const headers = {
     'lampfield-api': apiVersion,

@@ -26,6 +26,7 @@ import {
 import { AlarmHook } from './alarm-hook.ts'
 import { ChangeHook } from './change-hook.ts'
 import { nextSteps, withOwnNodeCommand } from './first-steps.ts'
+import { keepHeapSmall } from './heap.ts'
 import { HookRunner } from './hook-runner.ts'
 import { createLogger } from './log.ts'
 import { explainOwnership } from './ownership.ts'
@@ -70,6 +71,7 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
   )
   try {
     await service.start(stopping.signal)
+    keepHeapSmall()
     if (terminal.stdout.isTTY === true)
       for (const sentence of nextSteps(configuration, flags, terminal.env)) logger.info(sentence)
     if (!stopping.signal.aborted) await once(stopping.signal, 'abort')
@@ -103,13 +105,15 @@ class Service {
     this.#views = views
     this.#logger = logger
     this.#version = version
-    const log = (this.#log = pinoLog(logger))
+
+    const log = pinoLog(logger)
+    this.#log = log
     for (const { source, sentence } of warnings) log.warn(`${source}: ${sentence}`)
     const usesDefaultDirectory = views.some(
       ({ name, source }) => name === 'data_dir' && source === 'default',
     )
     const keepsEntityId = isStoreOf01(join(general.dataDir, 'store'))
-    const node = (this.#node = createNode({
+    const node = createNode({
       cluster: general.cluster,
       name: general.name,
       // Asterisk takes the same one. Further nodes on this machine have other directories, and need
@@ -128,7 +132,9 @@ class Service {
       heartbeatMs: general.heartbeatMs,
       entriesMax: general.entriesMax,
       log,
-    }))
+    })
+    this.#node = node
+
     if (asterisk.mode !== 'off') {
       followUsers(node, new Map(asterisk.user), log)
       const journalFile = join(general.dataDir, 'asterisk.journal')
@@ -149,7 +155,8 @@ class Service {
   }
 
   async start(signal: AbortSignal): Promise<void> {
-    const [node, log] = [this.#node, this.#log]
+    const node = this.#node
+    const log = this.#log
     this.#useHooks(this.#settings.hooks)
     if (this.#restart.isPlanned()) this.#changeHook.resume()
 
@@ -166,7 +173,7 @@ class Service {
     if (this.#restart.end())
       await node.until(isConnected, { signal: AbortSignal.timeout(meetMaxMs) }).catch(() => {})
     const { ControlServer } = await import('../../control/server.ts')
-    const control = (this.#control = new ControlServer(node, {
+    const control = new ControlServer(node, {
       dataDirectory: this.#settings.general.dataDir,
       version: this.#version,
       entriesMax: this.#settings.general.entriesMax,
@@ -179,7 +186,8 @@ class Service {
       logLevel: this.#logger as { level: LogLevel },
       counts: () => ({ ...this.#hookRunner.counts, ...this.#bridge?.counts() }),
       asterisk: this.#bridge === undefined ? undefined : () => this.#bridge!.status(),
-    }))
+    })
+    this.#control = control
     await control.start(httpOptions(this.#settings))
     node.introduce(() => this.#facts())
     node.addEventListener('change', ({ detail: { channel, key, before, after } }) => {

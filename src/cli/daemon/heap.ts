@@ -1,0 +1,13 @@
+/** The daemon shares its machine with Asterisk, and many such machines have 1 GB of memory. */
+import { setFlagsFromString } from 'node:v8'
+
+/**
+ * Makes V8 collect garbage early. By default it lets the heap grow to several times its content,
+ * which saves processor time only in imports and other large bursts.
+ *
+ * Call it after the start: with a changed flag, Node.js no longer uses the compiled code that it
+ * brings for its own modules.
+ */
+export function keepHeapSmall(): void {
+  if (process.versions['bun'] === undefined) setFlagsFromString('--optimize-for-size')
+}
