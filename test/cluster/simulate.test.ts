@@ -3,7 +3,7 @@ import { simulateLasting } from './lasting-values.ts'
 import { simulate } from './one-network.ts'
 import { simulateScenes } from './scenes.ts'
 import { simulateSites } from './sites.ts'
-import { simulateTopology } from './topologies.ts'
+import { simulateTopology } from './topologies/history.ts'
 
 const first = (count: number, size: number): [seed: number, size: number][] =>
   Array.from({ length: count }, (_, index) => [index + 1, size])

@@ -1,5 +1,5 @@
 /**
- * Any connected cluster converges. `../topologies.ts` has the random histories, and
+ * Any connected cluster converges. `../topologies/` has the random histories, and
  * `live/convergence.test.ts` real nodes.
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'

@@ -1,0 +1,38 @@
+/** The base of a random history: a virtual cluster, draws from its seed, a log and a verdict. */
+import { AssertionError } from 'node:assert'
+import { VirtualCluster } from 'lampfield/testing'
+
+export class RandomHistory extends VirtualCluster {
+  readonly #isVerbose: boolean
+
+  constructor(seed: number, { isVerbose = false } = {}) {
+    super({ seed })
+    this.#isVerbose = isVerbose
+  }
+
+  get now(): number {
+    return this.clock.now()
+  }
+
+  pick<Item>(items: readonly Item[]): Item {
+    return items[Math.floor(this.random() * items.length)]!
+  }
+
+  chance(probability: number): boolean {
+    return this.random() < probability
+  }
+
+  log(...what: readonly unknown[]): void {
+    if (this.#isVerbose) process.stdout.write(`${this.now.toFixed(1)} ${what.join(' ')}\n`)
+  }
+
+  fail(invariant: number, problem: string): never {
+    const message = `invariant ${invariant}: at ${this.now.toFixed(1)} ms ${problem}`
+    throw new AssertionError({ message })
+  }
+}
+
+export interface Violation {
+  readonly invariant: number
+  readonly problem: string
+}

@@ -1,0 +1,259 @@
+/**
+ * Random histories that also draw the topology. Every tenth one runs without forwarding.
+ * `npm run simulate -- --topologies` runs them.
+ */
+import { RandomHistory, type Violation } from '../random-history.ts'
+import { runFaults } from './faults.ts'
+import type { Host } from './host.ts'
+import { Topology } from './topology.ts'
+
+/**
+ * The cluster heals within this time: the longest timeout, the longest pause between two dials, and
+ * a handshake that fails.
+ */
+const healMs = 150_000
+
+/** The cluster must then stay right for this time. */
+const calmMs = 12_000
+
+/** Throws if invariant 1, 5, 8, 10, 14 or 15 does not hold. */
+export async function simulateTopology(seed: number, { isVerbose = false } = {}): Promise<void> {
+  const history = new TopologyHistory(seed, { isVerbose })
+  history.hub.isForwarding = seed % 10 !== 0
+  await history.run()
+}
+
+class TopologyHistory extends RandomHistory {
+  readonly #topology: Topology = new Topology(this)
+
+  async run(): Promise<void> {
+    await this.#topology.draw()
+    await this.#startAll()
+    await this.#slowDownDuringOutage()
+    await runFaults(this, this.#topology)
+
+    this.log('== quiet')
+    await this.pass(3000 * this.random())
+    await this.#expectNoFalseAgreement()
+    await this.#converge()
+    await this.#expectAgreement()
+    await this.#expectQuickGossip()
+    await this.#expectOneLeaderInSplitPair()
+
+    const { hosts, leaves } = this.#topology
+    const victim = this.pick(leaves)
+    const staller = this.pick(hosts)
+    const restarter = leaves
+      .filter(({ release, partner }) => release === undefined && partner === undefined)
+      .find((host) => host !== victim && host !== staller)
+    await this.#expectDropAfterPowerFailure(victim, staller, restarter)
+    if (restarter !== undefined) await this.#expectCompleteJoin(restarter)
+  }
+
+  /** The link of a site can come up last. */
+  async #startAll(): Promise<void> {
+    const { hosts } = this.#topology
+    const lines = hosts.flatMap(({ line }) => line ?? [])
+    for (const line of lines) line.isOut = this.chance(0.3)
+
+    for (const host of hosts.toSorted(() => this.random() - 0.5)) {
+      await host.start()
+      await this.pass(this.pick([0, 0, 300]) * this.random())
+    }
+    await this.pass(this.pick([1000, 8000]))
+
+    for (const line of lines) line.isOut = false
+    await this.pass(this.pick([0, 5000, 15_000]))
+  }
+
+  async #slowDownDuringOutage(): Promise<void> {
+    const { slowLine } = this.#topology
+    if (slowLine === undefined) return
+
+    this.log('== a link becomes slow during an outage')
+    slowLine.isOut = true
+    slowLine.delayMs = this.pick([0, 2000, 2000])
+    await this.pass(5000)
+    slowLine.isOut = false
+  }
+
+  // Convergence
+
+  /** Waits until all has been right for some time, in which no lamp has gone out. */
+  async #converge(): Promise<void> {
+    const stepMs = 1000
+    const endAt = this.now + healMs
+    let rightSince = this.now
+
+    while (this.now < rightSince + calmMs) {
+      const lost = this.#takeLostLamp()
+      const found = this.#wrongLamps() ?? this.#wrongMembers() ?? this.#wrongLeaders() ?? lost
+      if (found !== undefined) {
+        if (this.now >= endAt) this.fail(found.invariant, found.problem)
+        rightSince = this.now + stepMs
+      }
+      await this.pass(stepMs)
+    }
+  }
+
+  #takeLostLamp(): Violation | undefined {
+    const [problem] = this.#topology.hosts.flatMap(({ name, lostLamps }) =>
+      lostLamps.splice(0).map((key) => `${name} lost the lamp of ${key}`),
+    )
+    return problem === undefined ? undefined : { invariant: 10, problem }
+  }
+
+  #wrongLamps(): Violation | undefined {
+    const { active, running } = this.#topology
+    const lamps = active.map(({ entity, lamp }) => `${entity},${lamp}`)
+    const right = lamps.sort().join(' ')
+
+    const host = running.find(({ shownLamps }) => shownLamps !== right)
+    if (host === undefined) return undefined
+    return { invariant: 1, problem: `${host.name} shows ${host.shownLamps} in place of ${right}` }
+  }
+
+  #wrongMembers(): Violation | undefined {
+    const { running, current } = this.#topology
+    const right = namesOf(running).sort().join()
+
+    for (const { name, liveNames, node } of current) {
+      if (liveNames.join() !== right) {
+        return { invariant: 14, problem: `${name} lists ${liveNames.join()} in place of ${right}` }
+      }
+      if (!node.hasJoined()) return { invariant: 14, problem: `${name} has not joined` }
+    }
+    return undefined
+  }
+
+  #wrongLeaders(): Violation | undefined {
+    const { hosts, running, current, entityCount } = this.#topology
+    const servers = running.length === hosts.length ? entityCount : 1
+    const names = new Set(current.map(({ node }) => node.leader('device_state', { servers })?.name))
+
+    if (names.size <= 1 && !names.has(undefined)) return undefined
+    return { invariant: 14, problem: `the leaders are ${[...names].map(String).join()}` }
+  }
+
+  // The check
+
+  async #expectNoFalseAgreement(): Promise<void> {
+    const { hosts, current } = this.#topology
+    const stateOf = ({ name, node, shownLamps }: Host): string =>
+      node.hasJoined() ? shownLamps : `${name} has not joined`
+    const before = current.map(stateOf)
+
+    // Servers that have never met cannot miss each other.
+    if (!hosts.every(({ hasMetParent }) => hasMetParent) || new Set(before).size <= 1) return
+    const dissenters = await this.#dissenters()
+
+    // The checks take their time, and say nothing of a change that arrives meanwhile.
+    const isUnchanged = current.map(stateOf).join() === before.join()
+    if (dissenters.length === 0 && isUnchanged) {
+      this.fail(15, `all checks agree, and the servers differ: ${before.join('; ')}`)
+    }
+  }
+
+  async #expectAgreement(): Promise<void> {
+    if (this.#topology.hosts.length > 12) return
+
+    const [dissenter] = await this.#dissenters()
+    if (dissenter === undefined) return
+    this.fail(15, `all servers show the same, and the check of ${dissenter.name} does not agree`)
+  }
+
+  /** The hosts whose check does not agree, or does not end. */
+  async #dissenters(): Promise<Host[]> {
+    const { current } = this.#topology
+    const verdicts = new Map<Host, boolean>()
+    for (const host of current) {
+      void host.node.check().then(({ agreed }) => verdicts.set(host, agreed))
+    }
+
+    await this.until(() => verdicts.size === current.length, 60_000, 50)
+    return current.filter((host) => verdicts.get(host) !== true)
+  }
+
+  // Events in a cluster that has converged
+
+  async #expectQuickGossip(): Promise<void> {
+    const { active, current, slowLine } = this.#topology
+    const writer = this.pick(active)
+    const lacksIt = (host: Host): boolean => host.lampOf(writer) !== writer.lamp
+    const limitMs = this.hub.isForwarding ? 800 + 2 * (slowLine?.delayMs ?? 0) : 60_000
+
+    writer.changeLamp()
+    const tookMs = await this.until(() => !current.some(lacksIt), limitMs, 50)
+    if (tookMs !== undefined) return
+    this.fail(8, `a change of ${writer.name} is late on ${namesOf(current.filter(lacksIt)).join()}`)
+  }
+
+  /** A pair gives no two sides of a partition a majority, also when its standby takes over. */
+  async #expectOneLeaderInSplitPair(): Promise<void> {
+    const { hosts, current, entityCount: servers } = this.#topology
+    const standby = current.find(({ isStandby }) => isStandby)
+    if (standby === undefined || current.length < hosts.length || hosts.length > 8) return
+
+    const side = hosts.filter(
+      (host) => host === standby || (host !== standby.partner && this.chance(0.5)),
+    )
+    this.log('== partition', namesOf(side))
+    this.hub.partition(namesOf(side))
+    standby.changeRole()
+    await this.pass(45_000)
+
+    const leaders = hosts.filter(
+      ({ node }) => node.leader('device_state', { servers })?.status === 'self',
+    )
+    if (servers > 1 && leaders.length > 1) this.fail(14, `${namesOf(leaders).join(' and ')} lead`)
+
+    standby.changeRole()
+    this.hub.heal()
+    await this.#converge()
+  }
+
+  /** All drop the victim, although one host stalls again and again, and another one restarts. */
+  async #expectDropAfterPowerFailure(victim: Host, staller: Host, restarter?: Host): Promise<void> {
+    this.log('== power failure', victim.name, 'stalls', staller.name, 'restart', restarter?.name)
+    if (restarter !== undefined) {
+      await restarter.stop({ returnMs: 60_000 })
+      await this.pass(5000)
+    }
+    const endStalls = staller === victim ? undefined : staller.stallRegularly()
+    victim.kill({ power: true })
+
+    const { current, slowLine } = this.#topology
+    const listsIt = ({ liveNames }: Host): boolean => liveNames.includes(victim.name)
+    const limitMs = slowLine?.delayMs ? 120_000 : 45_000
+    const tookMs = await this.until(() => !current.some(listsIt), limitMs, 1000)
+    if (tookMs === undefined) {
+      this.fail(5, `${current.find(listsIt)?.name} has not dropped ${victim.name}`)
+    }
+
+    endStalls?.()
+    if (restarter !== undefined) await restarter.start()
+    await this.#converge()
+  }
+
+  /** A host that has joined has all lamps, also those of busy hosts that it cannot reach. */
+  async #expectCompleteJoin(host: Host): Promise<void> {
+    const topology = this.#topology
+    if (topology.current.length < topology.running.length) return
+
+    await host.stop({ returnMs: 0 })
+    await this.pass(5000)
+    for (let round = 0; round < 2; round += 1) {
+      for (const other of topology.active) other.changeLamp()
+      await this.pass(20)
+    }
+
+    await host.start()
+    await this.until(() => host.node.hasJoined(), healMs, 10)
+    const lacking = topology.active.find((other) => host.lampOf(other) === undefined)
+    if (lacking !== undefined && host.node.members().length > 1) {
+      this.fail(14, `${host.name} has joined without the lamp of ${lacking.name}`)
+    }
+  }
+}
+
+const namesOf = (hosts: readonly Host[]): string[] => hosts.map(({ name }) => name)
