@@ -13,7 +13,7 @@ import { Journal } from './journal.ts'
 import { Link, retryMs } from './link.ts'
 import { systemFiles, systemUdp, type Files, type Udp } from './machine.ts'
 import { Mailboxes } from './mailboxes.ts'
-import { Problems } from './problems.ts'
+import { Problems, type ProblemEvent } from './problems.ts'
 import { linkStates, type LinkState } from './report.ts'
 import { SavedStates } from './saved-states.ts'
 import { addressText, type AsteriskSettings } from './settings.ts'
@@ -48,6 +48,8 @@ export interface BridgeOptions {
   readonly latestDevices?: readonly string[]
   /** The user chose the entity ID of the node. Default: the node takes that of its Asterisk. */
   readonly entityFixed?: boolean
+  /** Called when a problem of `status()` begins or ends. */
+  readonly onProblem?: (event: ProblemEvent) => void
   readonly clock?: Clock
   readonly udp?: Udp
   readonly files?: Files
@@ -114,7 +116,7 @@ export class Bridge {
     this.#options = options
     this.#clock = clock
 
-    const problems = new Problems(log, () => this.#watchdog.isStandby)
+    const problems = new Problems(log, () => this.#watchdog.isStandby, options.onProblem)
     this.#problems = problems
 
     const socket = new SipSocket({

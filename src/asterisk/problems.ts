@@ -13,11 +13,18 @@ export type Problem =
   | 'follow'
   | EventPackage
 
+export interface ProblemEvent {
+  readonly phase: 'begun' | 'over'
+  readonly sentence: string
+}
+
 /** Keeps the present problems, and logs each when it begins and when it ends. */
 export class Problems {
   readonly #present = new Map<Problem, string>()
   /** The sentences whose beginning is in the log. */
   readonly #logged = new Set<string>()
+  /** The problems whose beginning the listener has got, with the sentence of that time. */
+  readonly #announced = new Map<Problem, string>()
   /** The file name endings of the journals that cannot be written. */
   readonly #failingJournals = new Set<string>()
 
@@ -25,6 +32,7 @@ export class Problems {
     readonly log: Log,
     /** On the standby server of a pair, a silent Asterisk is not reported. */
     readonly isStandby: () => boolean,
+    readonly listener?: (event: ProblemEvent) => void,
   ) {}
 
   /** Each sentence is listed once, because both links usually have the same problem. */
@@ -55,6 +63,21 @@ export class Problems {
     if (sentence !== undefined && sentences.includes(sentence) && !this.#logged.has(sentence)) {
       this.#logged.add(sentence)
       this.log.warn(`asterisk: ${sentence}`)
+    }
+    this.#announce(problem, sentence)
+  }
+
+  /** The listener gets one beginning and one end, also if the sentence changes in between. */
+  #announce(problem: Problem, sentence: string | undefined): void {
+    const announced = this.#announced.get(problem)
+    const isReported = sentence !== undefined && this.#logged.has(sentence)
+
+    if (isReported && announced === undefined) {
+      this.#announced.set(problem, sentence)
+      this.listener?.({ phase: 'begun', sentence })
+    } else if (!isReported && announced !== undefined) {
+      this.#announced.delete(problem)
+      this.listener?.({ phase: 'over', sentence: announced })
     }
   }
 

@@ -7,8 +7,9 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { expect, test, type TestContext } from 'vitest'
 import { createNode } from '../../src/index.ts'
+import { ScriptedAsterisk } from '../asterisk/scripted-asterisk.ts'
 import { bundle } from '../bundle.ts'
-import { has, makeDirectory } from '../machine.ts'
+import { freePort, has, makeDirectory } from '../machine.ts'
 import { example, read } from '../manual/pages.ts'
 import { cli, startNode, type StartedNode } from './cli.ts'
 
@@ -165,6 +166,30 @@ test('on_alarm mails when a server dies and returns, and when an alarm begins an
     .toEqual([
       'Lampfield: heartbeat-differs begun (pbx2)',
       'Lampfield: heartbeat-differs over (pbx2)',
+    ])
+})
+
+test('on_alarm runs once when Asterisk dies, and once when it returns', async (t) => {
+  const port = await freePort()
+  const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', port)
+  await asterisk.start()
+  t.onTestFinished(() => asterisk.kill())
+
+  const addresses = `sip_listen = 127.0.0.1:${port}\nasterisk = 127.0.0.1:${asterisk.port}`
+  const script = 'echo "$@" >> "$LAMPFIELD_DATA_DIR/runs"'
+  const server = serverWith(t, 'on_alarm', script, `[asterisk]\nmode = bridge\n${addresses}\n`)
+  await server.start('--name', 'pbx1')
+  await expect.poll(async () => (await server.ask('asterisk status')).out).toContain('in step')
+
+  asterisk.kill()
+  await expect.poll(server.lines).toHaveLength(1)
+  await asterisk.start()
+
+  await expect
+    .poll(server.lines)
+    .toEqual([
+      expect.stringMatching(/^asterisk begun pbx1 Asterisk does not answer/),
+      expect.stringMatching(/^asterisk over pbx1 Asterisk does not answer/),
     ])
 })
 

@@ -9,7 +9,7 @@ const waitingMax = 1000
 
 /** The arguments of the program. */
 interface Notice {
-  readonly kind: AlarmEvent['kind'] | 'server-dead'
+  readonly kind: AlarmEvent['kind'] | 'server-dead' | 'asterisk'
   readonly phase: AlarmEvent['phase']
   readonly server: string
   readonly sentence: string
@@ -27,11 +27,11 @@ export class AlarmHook {
 
     node.addEventListener('member', ({ detail }) => {
       const notice = noticeOf(detail)
-      if (notice !== undefined) this.#add(notice)
+      if (notice !== undefined) this.add(notice)
     })
     node.addEventListener('alarm', ({ detail: { kind, phase, entity, sentence } }) => {
       const server = node.members().find((member) => member.entity === entity)?.name ?? entity
-      this.#add({ kind, phase, server, sentence })
+      this.add({ kind, phase, server, sentence })
     })
   }
 
@@ -41,7 +41,7 @@ export class AlarmHook {
     if (settings?.onAlarm !== undefined) this.#runner.check(settings.onAlarm)
   }
 
-  #add(notice: Notice): void {
+  add(notice: Notice): void {
     if (this.#settings?.onAlarm === undefined) return
     if (this.#queue.length >= waitingMax) {
       this.#runner.counts.hook_changes_dropped += 1

@@ -134,6 +134,8 @@ class Service {
       log,
     })
     this.#node = node
+    this.#hookRunner = new HookRunner(log, general.dataDir)
+    this.#alarmHook = new AlarmHook(node, this.#hookRunner)
 
     if (asterisk.mode !== 'off') {
       followUsers(node, new Map(asterisk.user), log)
@@ -145,12 +147,12 @@ class Service {
         journalFile,
         udp: withNames(systemUdp, asterisk.asterisk.host, systemClock),
         entityFixed: general.entityId !== undefined,
+        onProblem: (event) =>
+          this.#alarmHook.add({ kind: 'asterisk', server: node.name, ...event }),
         log,
       })
     }
-    this.#hookRunner = new HookRunner(log, general.dataDir)
     this.#changeHook = new ChangeHook(node, this.#hookRunner, general.dataDir)
-    this.#alarmHook = new AlarmHook(node, this.#hookRunner)
     this.#restart = new Restart(general.dataDir)
   }
 
