@@ -64,7 +64,7 @@ export class SelfDescription {
     gossip.commitSoon()
   }
 
-  /** It is called from a timer, where an error of the application would end the process. */
+  /** A timer calls this, so an uncaught error of the application would end the process. */
   #askForFacts(): void {
     const { role, settings } = this.#parts
     try {

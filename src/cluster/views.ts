@@ -45,7 +45,7 @@ export interface MemberView {
   readonly entries: number
   /** What an administrator should know about it, as sentences. */
   readonly alarms: readonly string[]
-  /** The same alarms as data. A node always gives them. */
+  /** The alarms as data. A node always gives them. */
   readonly alarmDetails?: readonly Alarm[]
   /** The metadata of its application: see `Node.introduce`. */
   readonly facts: Readonly<Record<string, string>>
@@ -212,7 +212,7 @@ export interface Alarm {
     | 'partner-missing'
   /** Tells it from other alarms of its kind, and stays the same while it lasts. */
   readonly subject: string
-  /** Of the kind `alone`: what keeps this server from the others. */
+  /** What keeps this server from the others, in an alarm of the kind `alone`. */
   readonly cause?:
     | 'offline'
     | 'firewall'

@@ -11,7 +11,7 @@ export interface ConditionWait {
   readonly clock: Clock
   /** Calls the listener after each event of the node, until the signal is aborted. */
   readonly listen: (listener: () => void, signal: AbortSignal) => void
-  /** That of the application. */
+  /** The application cancels the wait with this signal. */
   readonly signal: AbortSignal | undefined
   /** Aborted when the node stops. */
   readonly leaving: AbortSignal

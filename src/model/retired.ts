@@ -16,7 +16,7 @@ export interface Growth {
 }
 
 export class RetiredDots {
-  /** Of each writer: sorted, with gaps between them. */
+  /** The ranges of each writer: sorted, with gaps between them. */
   readonly #ranges = new Map<string, Range[]>()
 
   has(writer: string, serial: number): boolean {

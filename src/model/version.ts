@@ -120,7 +120,7 @@ export function isWrittenAs(version: Version, entry: Written | undefined): boole
   return JSON.stringify(entry.value) === JSON.stringify(writtenOf(version).value)
 }
 
-/** Of two different values with the same time, the reducer of each reader chooses. */
+/** Different values with the same time tie, and the reducer of each reader chooses one. */
 export type Outcome = 'wins' | 'loses' | 'same' | 'tie'
 
 /** How `a` fares against `b`, another version of its key. */

@@ -15,9 +15,9 @@ type Announcement = Pick<Head, 'heartbeat' | 'length' | 'hash'>
 
 type State =
   | { readonly kind: 'sound' }
-  /** It is being extended to this length, and takes no other message meanwhile. */
+  /** The copy is being extended to this length, and takes no other message meanwhile. */
   | { readonly kind: 'receiving'; readonly length: number }
-  /** It differs from the author's feed, and must be fetched again. */
+  /** The copy differs from the author's feed, and must be fetched again. */
   | { readonly kind: 'corrupt' }
 
 const sound: State = { kind: 'sound' }

@@ -1,7 +1,7 @@
 /** The changes of this node that wait for a commit. */
 import { withdrawn, type Change, type Key } from './segment.ts'
 
-/** Of more overwritten values or missing updates, only the last value of each key is reported. */
+/** A longer backlog of overwritten values or missing updates is reduced to its last values. */
 export const backlogMax = 64
 
 /** How much a commit can still write. */

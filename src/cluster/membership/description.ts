@@ -25,7 +25,7 @@ export interface Description {
   readonly facts?: Facts
   /** The last runs of decommissioned servers. Every node drops them from its list. */
   readonly forgets?: readonly string[]
-  /** Its setting, which should be equal on all nodes. */
+  /** The heartbeat interval of the node, which should be equal on all nodes. */
   readonly heartbeatMs?: number
   /** The name of its site, in a cluster with far members. */
   readonly site?: string

@@ -10,7 +10,7 @@ import { isLive } from './liveness/health.ts'
 import { isDescribed, serverOf, type DescribedMember, type Member } from './member.ts'
 import type { Memberlist } from './memberlist.ts'
 
-/** Of more servers, those that have left are dropped first, and then those heard longest ago. */
+/** A longer roster first drops the servers that have left, then those heard longest ago. */
 const serversMax = 256
 
 type RosterStore = Pick<NodeStore, 'servers' | 'keepServers' | 'partner' | 'keepPartner'>
@@ -112,7 +112,7 @@ export class Roster {
   }
 }
 
-/** Those of the known servers that are none of the live ones. */
+/** The known servers that are not among the live ones. */
 function absentOf(known: readonly KnownServer[], live: readonly KnownServer[]): KnownServer[] {
   const idOf = ({ entity, name }: KnownServer): string => `${entity} ${name}`
   const liveIds = new Set(live.map(idOf))

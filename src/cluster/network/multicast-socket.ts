@@ -110,7 +110,7 @@ async function bind(family: Family, port: number, address?: string): Promise<Soc
   }
 }
 
-/** It also fails if the socket is a member already. */
+/** Joining also fails if the socket is in the group already. */
 function tryToJoin(socket: Socket, group: string, local: string): 'joined' | 'full' | 'failed' {
   try {
     socket.addMembership(group, local)

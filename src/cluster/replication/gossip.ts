@@ -25,7 +25,7 @@ const messageMaxBytes = { near: 256 * 1024, far: 16 * 1024 }
 type Phase =
   | { readonly kind: 'preparing' }
   | { readonly kind: 'publishing' }
-  /** Its last sync responses must repeat the goodbye, or they would pass for its return. */
+  /** The last sync responses must repeat the goodbye, or they would pass for a return. */
   | { readonly kind: 'stopped'; readonly goodbye: Goodbye | undefined }
 
 export interface GossipParts {

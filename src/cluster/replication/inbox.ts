@@ -20,7 +20,7 @@ interface Queue {
 
 export class Inbox {
   readonly #runner: Pick<EventSink<never>, 'run'>
-  /** Of the members with work under way. */
+  /** The queue of each member that has work under way. */
   readonly #queues = new Map<Member, Queue>()
 
   constructor(runner: Pick<EventSink<never>, 'run'>) {

@@ -8,7 +8,7 @@ import type { Attempts } from './contact.ts'
 /** The shortest and the longest pause between two attempts to connect. */
 export const pauseMs = { min: 1000, max: 30_000 } as const
 
-/** Of so many attempts, the last one is long enough for the slowest link. */
+/** One in this many attempts is long enough for the slowest link. */
 export const attemptsPerLong = { unknown: 2, far: 4, near: 8 } as const
 
 /** More simultaneous handshakes of one kind would only slow each other down. */

@@ -4,7 +4,7 @@ import type { Link } from './link.ts'
 /** How evidence of a member reaches this node. */
 export type Path =
   | { readonly kind: 'connected'; readonly link: Link }
-  /** Its own connection brought the last evidence, and has closed. */
+  /** The member's own connection brought the last evidence, and has closed. */
   | { readonly kind: 'disconnected' }
   /** This neighbour brought the newest evidence, or the first accusation. */
   | { readonly kind: 'relayed'; readonly relay: Health }
@@ -81,7 +81,7 @@ export class Health {
   /** What its present or last connection has shown. Undefined if it was never connected. */
   link: Link | undefined
   probe: Probe | undefined
-  /** It has stopped for a planned restart, and will be back by then. */
+  /** The member has stopped for a planned restart, and will be back by this time. */
   returnsAt: number | undefined
   /** When the last sync that it has answered began. */
   syncedAt: number = Number.NEGATIVE_INFINITY

@@ -58,7 +58,7 @@ export class ExpiryClock {
     return Math.min(ceilingAt, expiresAt - this.#bases.earliest)
   }
 
-  /** The same on the wall clock of this node. While all clocks agree, it is the author's time. */
+  /** When a value is hidden, by this node's wall clock: the author's time, if clocks agree. */
   wallMsOf({ expiresAt, ceilingAt }: Expiry): number {
     const { own, earliest } = this.#bases
     const judgedMs = expiresAt + (own - earliest)

@@ -33,14 +33,14 @@ import type { Delivery, ReplicationEvent } from '../events.ts'
 import { estimateInFeed, estimateOnDisk, expiresAtOf, hadExpired } from './compat-0.5.ts'
 import { ExpiryClock } from './expiry-clock.ts'
 
-/** Of more deleted and expired keys than this in a channel, the oldest ones are forgotten. */
+/** A channel remembers this many deleted and expired keys, and forgets the older ones. */
 export const deletionsMax = 10_000
 
 /** Each node has at most 16 channels, and they need not be the same. */
 const channelsMax = 256
 
 export interface LastingParts {
-  /** Of the channels of this node. */
+  /** The cluster state of each channel of this node. */
   readonly states: ReadonlyMap<string, ClusterState>
   readonly memberlist: Memberlist
   readonly store: Pick<NodeStore, 'keepVersions' | 'keepGrowth' | 'takeVersions' | 'takeRanges'>
@@ -57,9 +57,9 @@ interface Withheld extends Key {
 export class LastingValues {
   readonly expiryClock: ExpiryClock
   readonly #parts: LastingParts
-  /** Also of the channels that this node only relays. */
+  /** The registers of each channel, including those that this node only relays. */
   readonly #registers = new Map<string, Registers>()
-  /** Of the keys whose values expire. */
+  /** The timer of each key whose value expires. */
   readonly #timers = new Map<string, Key & { readonly cancel: Cancel }>()
   /** The peers whose syncs are comparing lasting values. */
   readonly #comparing = new Set<string>()

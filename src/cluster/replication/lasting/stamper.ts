@@ -34,7 +34,7 @@ export class Stamper {
     return writer.startsWith(this.#serverId()) && ![...this.#writers.values()].includes(writer)
   }
 
-  /** It is the same in each run of this server, and another one on the other server of a pair. */
+  /** This ID is the same in each run of a server, and differs between the servers of a pair. */
   #serverId(): string {
     return digitsOf(this.#own.entity) + hash('sha1', this.#name, 'base64url').slice(0, 3)
   }

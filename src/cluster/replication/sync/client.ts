@@ -233,7 +233,7 @@ export class SyncClient {
     })
   }
 
-  /** They may lack the same lasting values. They see that in the request, and ask back. */
+  /** Other neighbours may lack the same lasting values. The request makes them ask back. */
   #askOtherNeighbours(source: string): void {
     const { memberlist, events } = this.#parts
     for (const { peer } of memberlist.neighbours()) {

@@ -27,11 +27,11 @@ const rememberedMs = 86_400_000
 
 /** What has been exchanged with one such node in one channel. */
 interface Exchanged {
-  /** Its digest in its last request. */
+  /** The digest in the last request of the peer. */
   digest: number
   /** The state of both sides when this node last asked for all values. */
   fetchedIn?: string
-  /** The same when it last sent all. */
+  /** The state of both sides when this node last sent all values. */
   sentIn?: string
 }
 
