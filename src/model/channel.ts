@@ -261,7 +261,7 @@ export const reducerOf = <Value, Summary>(
 ): Reducer<Value, Summary> => (typeof reducer === 'function' ? reducer(key) : reducer)
 
 /**
- * The same, but it throws `invalid-argument` if there is none. A function that combines entries is
+ * Returns the reducer of a key, or throws `invalid-argument`. A function that combines entries is
  * easily written in its place.
  */
 export function demandReducer(channel: AnyChannel, key: string): Reducer<unknown> {

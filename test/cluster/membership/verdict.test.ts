@@ -72,6 +72,19 @@ test('row 5: a relayed member is held while its relay restarts', () => {
   expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-restarts', 9000))
 })
 
+test('row 5: a near member is not held if it was accused before the goodbye of its relay', () => {
+  const relay = member({ heardAt: 1000, returnsAt: 60_000 })
+  const accusedAt = (openedAt: number): Health =>
+    member({ path: { kind: 'relayed', relay }, probe: probe(['other'], { openedAt }) })
+  const held = suspect('relay-restarts', 60_000)
+
+  expect(verdict(accusedAt(999), 4150, [relay])).toEqual(dead('silent'))
+  expect(verdict(accusedAt(1001), 4150, [relay])).toEqual(held)
+
+  const far = accusedAt(999)
+  expect(verdict(far, 15_000, [relay], [far])).toEqual(held)
+})
+
 test('row 6: a relayed member is held until its relay has answered a sync', () => {
   const relay = member({ syncedAt: 2499 })
   expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-has-not-answered', 7150))

@@ -65,7 +65,7 @@ function ownLinkMs(live: readonly Member[]): number {
   return Math.max(0, ...timeouts)
 }
 
-/** The same as a member tells it. A silent run that has been replaced has no links any more. */
+/** The timeout of a member's slowest link. A silent run that was replaced has no links. */
 function toldLinkMs({ feed, status, description }: Member): number {
   const hasLinks = feed.isActive || status === 'alive'
   return hasLinks ? (description?.lineMs ?? 0) : 0

@@ -83,8 +83,9 @@ function holdOf(
   const { relay } = member.path
   const distance = around.distanceOf(member)
 
-  // Row 5
+  // Row 5. A restart does not explain an earlier silence. That of a far member can be an outage.
   if (relay.returnsAt !== undefined) {
+    if (distance.kind === 'near' && wasAccusedBefore(member, relay.heardAt)) return undefined
     return { reason: 'relay-restarts', until: deadlinesOf(relay, around).deadAt }
   }
 
@@ -104,6 +105,10 @@ function holdOf(
     return { reason: 'outage-beyond-relay', until: deadAt + graceMs }
   }
   return undefined
+}
+
+function wasAccusedBefore({ isAccused, probe }: Health, date: number): boolean {
+  return isAccused && probe !== undefined && probe.openedAt < date
 }
 
 /**
