@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from './cluster.ts'
-import { NamespaceHost } from './host.ts'
+import { NamespaceHost, now } from './host.ts'
 import { changeAll, group } from './measures.ts'
 import type { Bench, Question, Suite } from './suite.ts'
 
@@ -43,7 +43,11 @@ export const cost: Suite = {
         options,
       )
       try {
-        for (const number of cluster.hosts.keys()) await cluster.join(number)
+        for (let number = 0; number < processes - 1; number += 1) await cluster.join(number)
+
+        // Each node of a process starts when the one before it has connected with all others.
+        const startedAt = await cluster.join(processes - 1)
+        bench.add('a new node connects with all (s)', row, (now() - startedAt) / each / 1000)
         await measure(bench, row, cluster, each)
       } catch (error) {
         bench.leaveOut(row, (error as Error).message)

@@ -23,7 +23,7 @@ const limitMsOf = (command: Command): number => (command.do === 'join' ? 600_000
 /** Hosts get new names each time, because the kernel removes the old ones a moment later. */
 let hostCount = 0
 
-const now = (): number => Number(process.hrtime.bigint()) / 1e6
+export const now = (): number => Number(process.hrtime.bigint()) / 1e6
 const run = (command: string): string =>
   execFileSync(command.split(' ')[0]!, command.split(' ').slice(1), {
     stdio: ['ignore', 'pipe', 'pipe'],

@@ -27,7 +27,7 @@ const totals: Readonly<Record<string, string>> = {
 
 /** Its other numbers. */
 const gauges: Readonly<Record<string, string>> = {
-  members_alive: 'Other servers that are alive.',
+  members_alive: 'Servers that are alive, including this one.',
   connections: 'Servers with a direct connection to this one.',
   entries: 'States that all live servers report together.',
   own_entries: 'States that this server reports.',
