@@ -120,8 +120,9 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'an acknowledged value is not on disk',
       invariant: 8,
-      find: 'this.#keep(`entry/${channel.name}/${key}`,',
-      replace: 'this.#kept.size % 4 !== 3 && this.#keep(`entry/${channel.name}/${key}`,',
+      find: 'this.#keep(`entry/${channel.name}/`,',
+      replace:
+        'this.#keptKeysOf(`entry/${channel.name}/`).size % 4 !== 3 && this.#keep(`entry/${channel.name}/`,',
     },
     {
       name: 'names that do not exist any more count as entries',

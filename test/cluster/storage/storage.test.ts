@@ -52,12 +52,11 @@ test('invariant 8: the last of several states is kept, also when the disk is slo
   const first = await start()
   const level: { batch(...args: any[]): any } = ClassicLevel.prototype
   const { batch } = level
-  const slow = vi.spyOn(level, 'batch').mockImplementationOnce(async function (
-    this: unknown,
-    ...args
-  ) {
-    await pass(300)
-    return batch.apply(this, args)
+  const slow = vi.spyOn(level, 'batch').mockImplementationOnce(function (this: unknown) {
+    const chained = batch.call(this)
+    const write = chained.write.bind(chained)
+    chained.write = (options: unknown) => pass(300).then(() => write(options))
+    return chained
   })
   t.onTestFinished(() => slow.mockRestore())
 
