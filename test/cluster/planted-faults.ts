@@ -288,9 +288,9 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a change that needs no forwarding is not signed, so its copy cannot be passed on',
       invariant: 14,
-      find: 'view: memberlist.view',
+      find: 'view: memberlist.view, ...message',
       replace:
-        'view: memberlist.view, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
+        'view: memberlist.view, ...message, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
       seed: 2,
     },
     {
