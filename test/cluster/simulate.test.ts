@@ -15,6 +15,7 @@ const further: [seed: number, size: number][] = [
   [290, 3],
   [57, 8],
   [122, 8],
+  [557, 8],
 ]
 
 // Most clusters have two or three servers. There, no other server makes up for a fault.

@@ -85,6 +85,11 @@ test('row 5: a near member is not held if it was accused before the goodbye of i
   expect(verdict(far, 15_000, [relay], [far])).toEqual(held)
 })
 
+test('row 5: a near member is not held if its relay had no evidence in its last sync', () => {
+  const relay = member({ syncedAt: 2500, returnsAt: 60_000 })
+  expect(verdict(behind(relay), 4150, [relay])).toEqual(dead('silent'))
+})
+
 test('row 6: a relayed member is held until its relay has answered a sync', () => {
   const relay = member({ syncedAt: 2499 })
   expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-has-not-answered', 7150))

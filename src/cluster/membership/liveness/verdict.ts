@@ -85,7 +85,7 @@ function holdOf(
 
   // Row 5. A restart does not explain an earlier silence. That of a far member can be an outage.
   if (relay.returnsAt !== undefined) {
-    if (distance.kind === 'near' && wasAccusedBefore(member, relay.heardAt)) return undefined
+    if (distance.kind === 'near' && wasMissedBefore(member, relay, suspectAt)) return undefined
     return { reason: 'relay-restarts', until: deadlinesOf(relay, around).deadAt }
   }
 
@@ -107,8 +107,11 @@ function holdOf(
   return undefined
 }
 
-function wasAccusedBefore({ isAccused, probe }: Health, date: number): boolean {
-  return isAccused && probe !== undefined && probe.openedAt < date
+/** Whether another node had confirmed the silence of a member before the goodbye of its relay. */
+function wasMissedBefore({ isAccused, probe }: Health, relay: Health, suspectAt: number): boolean {
+  const wasAccused = isAccused && probe !== undefined && probe.openedAt < relay.heardAt
+  const hadNoEvidence = relay.syncedAt >= suspectAt
+  return wasAccused || hadNoEvidence
 }
 
 /**
