@@ -15,7 +15,7 @@ interface Notice {
   readonly sentence: string
 }
 
-/** It runs one program at a time, so that the end of an alarm never overtakes its beginning. */
+/** Runs one program at a time, so that the end of an alarm never overtakes its beginning. */
 export class AlarmHook {
   readonly #runner: HookRunner
   /** The first notice is the one whose program runs. */

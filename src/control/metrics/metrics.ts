@@ -25,7 +25,7 @@ const totals: Readonly<Record<string, string>> = {
   http_refused: 'HTTP requests refused for their token, host or origin.',
 }
 
-/** Its other numbers. */
+/** The numbers of `/api/v1/stats` that can also fall. */
 const gauges: Readonly<Record<string, string>> = {
   members_alive: 'Servers that are alive, including this one.',
   connections: 'Servers with a direct connection to this one.',
