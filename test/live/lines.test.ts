@@ -89,6 +89,19 @@ const hasAlarm = async ({ node }: Inside, pattern: string): Promise<boolean> => 
   return !agreed && alarms.some((alarm) => new RegExp(pattern).test(alarm))
 }
 
+/** With extension numbers alone, the compressed states would be about one packet. */
+function publishManyPackets({ node }: Inside): void {
+  for (let number = 0; number < 500; number += 1)
+    void node.set('device_state', `PJSIP/${crypto.randomUUID()}`, 'NOT_INUSE')
+}
+
+/** The alarm follows the failure of two connections, and each can take 40 s to fail. */
+async function expectMtuWarning(t: TestContext, server: Server): Promise<void> {
+  await t.expect
+    .poll(() => server.run(({ warnings }) => warnings.join()), { interval: 1000, timeout: 150_000 })
+    .toContain('MTU')
+}
+
 /** Runs a program that prints a line when it listens. */
 async function listen(t: TestContext, host: string, code: string): Promise<void> {
   const child = spawn('ip', ['netns', 'exec', host, process.execPath, '-e', code])
@@ -225,24 +238,10 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
   test('an alarm names the server and the MTU when a tunnel drops packets above 1,400 bytes', async (t) => {
     const { host, lines } = await connect(t, { mtu: 1400 })
     const office = await start(t, host, 'office')
-    // With extension numbers alone, the compressed states would be about one packet.
-    await office.run(({ node }) => {
-      for (let number = 0; number < 500; number += 1)
-        void node.set('device_state', `PJSIP/${crypto.randomUUID()}`, 'NOT_INUSE')
-    })
+    await office.run(publishManyPackets)
     const branch = await start(t, lines[0]!.host, 'branch')
     t.expect(await branch.run(async ({ node }) => (await node.check()).agreed)).toBe(false)
-    const state = ({ node, warnings }: Inside) => ({
-      warnings: warnings.length,
-      members: node.members(),
-      stats: node.stats(),
-    })
-    await t.expect
-      .poll(async () => JSON.stringify(await branch.run(state)), {
-        interval: 1000,
-        timeout: 120_000,
-      })
-      .toMatch(/^{"warnings":[^0]/)
+    await expectMtuWarning(t, branch)
     // The alarm lasts, although the connection is replaced again and again.
     await pass(65_000)
     t.expect(
@@ -254,6 +253,19 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
       t.expect.stringMatching(/10\.77\.0\.1.* MTU/),
     ])
     t.expect(await branch.run(hasAlarm, 'MTU')).toBe(true)
+  })
+
+  test('the MTU alarm also comes when both servers dial at once, and have two connections', async (t) => {
+    // The round trip is long enough for the two dials to cross.
+    const { host, lines } = await connect(t, { mtu: 1400, roundTripMs: 400 })
+    const office = await start(t, host, 'office')
+    await office.run(publishManyPackets)
+    const branch = await start(t, lines[0]!.host, 'branch', { peers: [] })
+
+    const usePeer = ({ node }: Inside, address: string): void => node.usePeers([address])
+    await Promise.all([office.run(usePeer, lines[0]!.address), branch.run(usePeer, officeAddress)])
+
+    await expectMtuWarning(t, branch)
   })
 
   // The handshake fits into 300 bytes, and the response of identify needs more than 650.

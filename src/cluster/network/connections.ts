@@ -65,6 +65,16 @@ export class Connections {
     for (const each of this.#node.getConnections(peerIdFromString(peer))) this.close(each)
   }
 
+  /**
+   * Trap: two dials that cross make two connections, and the engine sees one link. It closes a link
+   * that is silent, but heartbeats on the second connection hide that the first one has stalled.
+   */
+  closeStalled(stalled: Connection): void {
+    const all = this.#node.getConnections(stalled.remotePeer)
+    const isHidden = all.length > 1 && all.includes(stalled)
+    if (isHidden) for (const each of all) this.close(each)
+  }
+
   close(connection: Connection): void {
     // Trap: `abort` reports the close before libp2p removes the connection from its list, so a
     // second call would recurse.

@@ -13,6 +13,18 @@ export const syncStreamsMax = 256
 /** A response up to this size is one packet. A longer one lets other events pass between parts. */
 const shortResponseBytes = 16 * 1024
 
+/** The failure of a sync whose response has paused for too long. */
+class SilenceError extends LampfieldError {
+  constructor() {
+    super('peer-unreachable', `no answer within ${limits.stepMs / 1000} s`)
+  }
+}
+
+/** Whether a sync has waited in vain, for its stream to open or for a part of the response. */
+export function isTimeout(error: unknown): boolean {
+  return error instanceof SilenceError || (error as Error).name === 'TimeoutError'
+}
+
 /** Sends a request, and yields the parts of the response. */
 export async function* requestOn(
   connection: Connection,
@@ -25,11 +37,14 @@ export async function* requestOn(
   })
 
   // On a slow link a long response takes its time, so only silence aborts it.
-  const silence = setTimeout(() => {
-    stream.abort(
-      new LampfieldError('peer-unreachable', `no answer within ${limits.stepMs / 1000} s`),
-    )
-  }, limits.stepMs)
+  const silence = setTimeout(() => stream.abort(new SilenceError()), limits.stepMs)
+
+  // Trap: a stream also ends without an error when its connection is cut. Only this event says that
+  // the peer has sent everything.
+  let isWhole = false
+  stream.addEventListener('remoteCloseWrite', () => {
+    isWhole = true
+  })
 
   try {
     await pipe([request], encode, sendTo(stream))
@@ -43,6 +58,7 @@ export async function* requestOn(
       bytes += part.byteLength
       if (bytes > shortResponseBytes) await setImmediate()
     }
+    if (!isWhole) throw new LampfieldError('peer-unreachable', 'its response was cut off')
   } finally {
     clearTimeout(silence)
     // If the caller has stopped reading, the peer must not send the rest.

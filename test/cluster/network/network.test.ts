@@ -3,13 +3,21 @@
  * so it must behave as the real one does.
  */
 import { once } from 'node:events'
-import { connect as connectTo, createServer, type AddressInfo, type Socket } from 'node:net'
+import {
+  connect as connectTo,
+  createServer,
+  type AddressInfo,
+  type Server,
+  type Socket,
+} from 'node:net'
+import { pipeline } from 'node:stream'
 import { noise } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
 import { identify } from '@libp2p/identify'
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
 import { multiaddr } from '@multiformats/multiaddr'
+import * as lp from 'it-length-prefixed'
 import { createLibp2p } from 'libp2p'
 import { afterEach, beforeEach, describe, expect, it, vi, type TestContext } from 'vitest'
 import { silentLog } from '../../../src/cluster/environment.ts'
@@ -17,6 +25,7 @@ import { decorate } from '../../../src/cluster/network/decorate.ts'
 import { createIdentity } from '../../../src/cluster/network/identity.ts'
 import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
 import type { Network, NetworkHandlers } from '../../../src/cluster/network/network.ts'
+import { protocolsOf } from '../../../src/cluster/network/protocols.ts'
 import { seededRandom, VirtualClock } from '../../../src/testing/virtual-clock.ts'
 import { VirtualLan } from '../../../src/testing/virtual-lan.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
@@ -69,13 +78,19 @@ async function overLine(address: string): Promise<string> {
   }
   const proxy = createServer({ noDelay: true }, (from) => {
     proxy.close()
-    const to = connectTo({ port: Number(address.split('/')[4]), host: '127.0.0.1', noDelay: true })
+    const to = connectToAddress(address)
     const end = (): void => [from, to].forEach((each) => each.destroy())
     Promise.race([carry(from, to), carry(to, from)]).then(end, end)
   })
   await once(proxy.listen(0, '127.0.0.1'), 'listening')
-  return `/ip4/127.0.0.1/tcp/${(proxy.address() as AddressInfo).port}`
+  return addressOf(proxy)
 }
+
+const addressOf = (server: Server): string =>
+  `/ip4/127.0.0.1/tcp/${(server.address() as AddressInfo).port}`
+
+const connectToAddress = (address: string): Socket =>
+  connectTo({ port: Number(address.split('/')[4]), host: '127.0.0.1', noDelay: true })
 
 /** A network with handlers that note each call. */
 class Station {
@@ -321,7 +336,7 @@ it('libp2p says that a host is connecting, until its connection carries messages
   }
   const [address] = a.network.addresses() as [string]
   const isArriving = (host = '127.0.0.1'): boolean => a.network.isArriving!(`/ip4/${host}/tcp/4001`)
-  const silent = connectTo(Number(address.split('/')[4]), '127.0.0.1')
+  const silent = connectToAddress(address)
   await expect.poll(isArriving).toBe(true)
   expect(isArriving('127.0.0.2')).toBe(false)
   silent.destroy()
@@ -329,7 +344,7 @@ it('libp2p says that a host is connecting, until its connection carries messages
   await b.network.dial([address])
   await expect.poll(() => a.connects).toEqual([b.peer])
   expect(isArriving()).toBe(false)
-  const stuck = connectTo(Number(address.split('/')[4]), '127.0.0.1')
+  const stuck = connectToAddress(address)
   onTestFinished(() => void stuck.destroy())
   await expect.poll(isArriving).toBe(true)
   const later = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 7000)
@@ -338,14 +353,42 @@ it('libp2p says that a host is connecting, until its connection carries messages
   expect(isStillArriving).toBe(false)
 })
 
-describe('libp2p lets no peer hold up the others', () => {
-  async function startStation(t: TestContext, handlers?: Partial<NetworkHandlers>) {
-    const station = new Station(loopback().network(''))
-    await station.start(handlers)
-    t.onTestFinished(() => station.network.stop())
-    return station
-  }
+async function startStation(t: TestContext, handlers?: Partial<NetworkHandlers>) {
+  const station = new Station(loopback().network(''))
+  await station.start(handlers)
+  t.onTestFinished(() => station.network.stop())
+  return station
+}
 
+it('libp2p fails a response whose connection is cut between two parts', async (t) => {
+  const peer = await createLibp2p({
+    addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
+    transports: [tcp()],
+    connectionEncrypters: [noise()],
+    streamMuxers: [yamux()],
+  })
+  t.onTestFinished(() => peer.stop())
+  await peer.handle(protocolsOf('acceptance').sync, (stream) => {
+    stream.send(lp.encode.single(Buffer.from('first part')))
+  })
+
+  const proxy = createServer()
+  t.onTestFinished(() => void proxy.close())
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  const branch = await startStation(t)
+  const dialled = branch.network.dial([addressOf(proxy)])
+  const [socket] = (await once(proxy, 'connection')) as [Socket]
+  pipeline(socket, connectToAddress(String(peer.getMultiaddrs()[0])), socket, () => {})
+
+  const response = branch.network.request((await dialled)!, Buffer.from('all'))
+  const parts = response[Symbol.asyncIterator]()
+  await parts.next()
+  socket.destroy()
+
+  await expect(parts.next()).rejects.toThrow('its response was cut off')
+})
+
+describe('libp2p lets no peer hold up the others', () => {
   /** Resolves when the link of a peer has failed, as it accepts the stream of gossipsub. */
   async function connectAndFail(t: TestContext, address: string): Promise<void> {
     const failed = new AbortController()
@@ -392,7 +435,7 @@ describe('libp2p lets no peer hold up the others', () => {
     const branch = await startStation(t)
     const address = office.network.addresses()[0]!
     for (let count = 0; count < 199; count += 1) {
-      const slow = connectTo(Number(address.split('/')[4]), '127.0.0.1').on('error', () => {})
+      const slow = connectToAddress(address).on('error', () => {})
       t.onTestFinished(() => void slow.destroy())
       await once(slow, 'connect')
     }
