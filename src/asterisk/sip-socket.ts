@@ -167,7 +167,8 @@ export class SipSocket {
       return this.#answered(message)
     }
     if (message.method === 'ACK') return
-    const [callId, via] = [headerOf(message, 'call-id')!, headerOf(message, 'via')]
+    const callId = headerOf(message, 'call-id')!
+    const via = headerOf(message, 'via')
     const known = this.#answers.get(callId)
     if (known?.via === via) return known!.send()
     const begins = message.method === 'PUBLISH' && headerOf(message, 'sip-if-match') === undefined

@@ -129,12 +129,10 @@ export function authorize(
 ): string | undefined {
   const field = (name: string): string | undefined =>
     new RegExp(`\\b${name}\\s*=\\s*"?([^",]+)`, 'i').exec(challenge)?.[1]
-  const [realm, nonce, opaque, algorithm = 'MD5'] = [
-    field('realm'),
-    field('nonce'),
-    field('opaque'),
-    field('algorithm'),
-  ]
+  const realm = field('realm')
+  const nonce = field('nonce')
+  const opaque = field('opaque')
+  const algorithm = field('algorithm') ?? 'MD5'
   const hash = { MD5: 'md5', 'SHA-256': 'sha256' }[algorithm.toUpperCase()]
   if (
     !/^digest /i.test(challenge) ||

@@ -248,12 +248,10 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
     } = checkedOptions('an item of channels', role, channelKinds)
     const channel = typeof reference === 'string' ? builtIn(reference, latestDevices) : reference
     if (open.has(channel.name)) throw invalid(`the channel ${channel.name} is given twice`)
-    if (
-      typeof reference !== 'string' &&
-      channel.persistent !== undefined &&
-      dataDirectory === undefined &&
-      storage === undefined
-    )
+
+    const isOwnPersistent = typeof reference !== 'string' && channel.persistent !== undefined
+    const hasStore = dataDirectory !== undefined || storage !== undefined
+    if (isOwnPersistent && !hasStore)
       process.emitWarning(
         `the channel ${channel.name} is persistent, but nothing is kept: give createNode a dataDirectory`,
       )

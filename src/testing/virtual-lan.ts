@@ -63,7 +63,8 @@ export class VirtualLan {
 
   /** @internal Empty within a site. */
   route(from: string, to: string): Route {
-    const [up, down] = [this.#lines.get(from), this.#lines.get(to)]
+    const up = this.#lines.get(from)
+    const down = this.#lines.get(to)
     return up === down
       ? []
       : [
@@ -80,7 +81,8 @@ export class VirtualLan {
     this.changedAt = this.clock.now()
     this.#cuts.add(pathOf(a, b))
     if (!oneWay) this.#cuts.add(pathOf(b, a))
-    const [one, other] = [this.host(a).network, this.host(b).network]
+    const one = this.host(a).network
+    const other = this.host(b).network
     if (one === undefined || other === undefined || this.route(a, b).length > 0) return
     this.clock.after(
       this.random() * noticeMs,

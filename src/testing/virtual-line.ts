@@ -57,12 +57,10 @@ export class VirtualLine {
     bufferMs = 300,
     nat = false,
   }: LineOptions) {
-    ;[this.roundTripMs, this.nat, this.#bytesPerMs, this.#bufferMs] = [
-      roundTripMs,
-      nat,
-      kbitPerSecond / 8,
-      bufferMs,
-    ]
+    this.roundTripMs = roundTripMs
+    this.nat = nat
+    this.#bytesPerMs = kbitPerSecond / 8
+    this.#bufferMs = bufferMs
   }
 
   /** @internal From when on the buffer has room for a packet. */
@@ -122,7 +120,9 @@ export class Pipe {
   }
 
   close(): void {
-    ;[this.#packets, this.#sentCount, this.#round] = [[], 0, this.#round + 1]
+    this.#packets = []
+    this.#sentCount = 0
+    this.#round += 1
   }
 
   #transmit(): void {
@@ -144,16 +144,15 @@ export class Pipe {
   #arrive(): void {
     if (this.isCut() || this.route.some(([line]) => line.isOut)) {
       const roundTripMs = this.route.reduce((ms, [line]) => ms + line.roundTripMs + line.delayMs, 0)
-      ;[this.#sentCount, this.#arrivesAt, this.#round, this.#losses] = [
-        0,
-        0,
-        this.#round + 1,
-        this.#losses + 1,
-      ]
+      this.#sentCount = 0
+      this.#arrivesAt = 0
+      this.#round += 1
+      this.#losses += 1
       return this.#wait((roundTripMs + repeatMs) * 2 ** (this.#losses - 1))
     }
     const { arrive } = this.#packets.shift()!
-    ;[this.#sentCount, this.#losses] = [this.#sentCount - 1, 0]
+    this.#sentCount -= 1
+    this.#losses = 0
     this.onData()
     arrive()
   }

@@ -266,10 +266,8 @@ export class Console {
     }
     const args = words.slice(name(command).split(' ').length)
     try {
-      const [required, optional] = [
-        command.usage.split('<').length - 1,
-        command.usage.split('[').length - 1,
-      ]
+      const required = command.usage.split('<').length - 1
+      const optional = command.usage.split('[').length - 1
       if (args.length < required || args.length > required + optional)
         throw invalid(`Usage: ${command.usage}`)
       stdout.write(`${(await command.run(this.client, args)).join('\n')}\n`)

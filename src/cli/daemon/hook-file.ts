@@ -31,7 +31,8 @@ export function hookFault(file: string): string | undefined {
 }
 
 function firstLine(file: string): string {
-  const [bytes, descriptor] = [Buffer.alloc(lineMaxBytes), openSync(file, 'r')]
+  const bytes = Buffer.alloc(lineMaxBytes)
+  const descriptor = openSync(file, 'r')
   try {
     return bytes.toString('latin1', 0, readSync(descriptor, bytes)).split('\n')[0]!
   } finally {

@@ -235,12 +235,17 @@ async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
 
 /** Waits until the node has the states of all servers that it hears of, or stands alone. */
 async function meet(client: ControlClient): Promise<{ met: Member[]; reasons: readonly string[] }> {
-  for (let [startedAt, before] = [Date.now(), 0]; ; await setTimeout(1000)) {
+  const startedAt = Date.now()
+  let metBefore = 0
+  for (;;) {
     const [self, ...others] = await client.members()
     const met = others.filter((other) => isOther(other) && other.complete)
     const isOver =
       Date.now() - startedAt > (self!.alarms.length > 0 ? meetMs.withReason : meetMs.most)
-    if (isOver || (met.length > 0 && met.length === before)) return { met, reasons: self!.alarms }
-    before = met.length
+    const isSettled = met.length > 0 && met.length === metBefore
+    if (isOver || isSettled) return { met, reasons: self!.alarms }
+
+    metBefore = met.length
+    await setTimeout(1000)
   }
 }

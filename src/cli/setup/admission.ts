@@ -90,7 +90,8 @@ function outrankIdentifies(site: Site, { name, sipListen }: AsteriskSettings): v
 
 function outrankAnonymous(site: Site): void {
   const { identifiers, endpoints } = site.running
-  const [anonymous, ip] = [identifiers.indexOf('anonymous'), identifiers.indexOf('ip')]
+  const anonymous = identifiers.indexOf('anonymous')
+  const ip = identifiers.indexOf('ip')
   if (anonymous < 0 || anonymous > ip || !endpoints.some((name) => /^anonymous(@|$)/.test(name)))
     return
   const [global] = sectionsOfType(site.conf('pjsip.conf'), 'global')

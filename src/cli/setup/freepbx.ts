@@ -28,7 +28,8 @@ export async function planFreepbx(
   settings: AsteriskSettings,
 ): Promise<(readonly [key: string, value: string])[]> {
   const { name } = settings
-  const [pickup, voicemails] = [await planPickup(site, name), await extensionsOf('app-dialvm')]
+  const pickup = await planPickup(site, name)
+  const voicemails = await extensionsOf('app-dialvm')
   const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup, switchDialplan(settings)]
   site.writePart(
     'extensions.conf',

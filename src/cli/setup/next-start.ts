@@ -50,7 +50,8 @@ function duplicatesIn(site: Site, { sections }: AsteriskConf): string[] {
     const earlier = first.get(`${type} ${section.name}`)
     first.set(`${type} ${section.name}`, section)
     if (earlier === undefined) continue
-    const [one, other] = [placeText(earlier.place), placeText(section.place)]
+    const one = placeText(earlier.place)
+    const other = placeText(section.place)
     const theirs = site.isPart(section.place.file) ? one : other
     const remedy =
       one === other

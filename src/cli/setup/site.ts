@@ -155,7 +155,8 @@ export class Site {
    * backup. Earlier releases wrote such a line.
    */
   #tolerateLoss(including: Including): void {
-    const [old, line] = [`#include ${parts[including]}`, `#tryinclude ${parts[including]}`]
+    const old = `#include ${parts[including]}`
+    const line = `#tryinclude ${parts[including]}`
     for (const file of this.conf(including).files) {
       const content = this.draft.read(file)
       if (content?.includes(old) !== true || !this.canEdit(file)) continue

@@ -171,7 +171,8 @@ export class Transaction {
 
   /** What Asterisk lacks after the reload. */
   async #losses({ settings, modules }: Plan): Promise<string[]> {
-    const [before, now] = [this.#site.running, await survey()]
+    const before = this.#site.running
+    const now = await survey()
     const endpoints = new Set(now.endpoints)
     const isOwn = (name: string): boolean => name.startsWith(`${settings.name}-udp-`)
     const failed = modules.find((module) => !now.modules.has(module))

@@ -355,7 +355,8 @@ export class ControlClient {
 
   #unreachable(cause: NodeJS.ErrnoException): LampfieldError {
     if (this.remote !== undefined) return unreachable(this.remote, cause)
-    const [directory, code = ''] = [this.dataDirectory, cause.code]
+    const directory = this.dataDirectory
+    const { code = '' } = cause
     // No directory, no socket, or only the socket of a process that was killed.
     if (['ENOENT', 'ENOTDIR', 'ECONNREFUSED', 'ENOTSOCK'].includes(code)) {
       return new LampfieldError(

@@ -59,22 +59,21 @@ export class EventRing {
   /** The event with a number from `first` to `last`. */
   get(number: number): KeptEvent {
     const at = (number - 1) % this.capacity
-    const [type, timeMs, value] = [this.#types[at]!, this.#timesMs[at]!, this.#values[at]]
-    const [channel, key, entity] = [this.#channels[at]!, this.#keys[at]!, this.#entities[at]!]
-    if (type === 'change')
-      return {
-        type,
-        number,
-        timeMs,
-        detail: { channel, key, before: this.#befores[at], after: value, by: entity },
-      }
-    if (type === 'entry')
-      return {
-        type,
-        number,
-        timeMs,
-        detail: { channel, key, entity, value, time: this.#entryTimes[at]! },
-      }
+    const type = this.#types[at]!
+    const timeMs = this.#timesMs[at]!
+    const channel = this.#channels[at]!
+    const key = this.#keys[at]!
+    const entity = this.#entities[at]!
+    const value = this.#values[at]
+
+    if (type === 'change') {
+      const detail = { channel, key, before: this.#befores[at], after: value, by: entity }
+      return { type, number, timeMs, detail }
+    }
+    if (type === 'entry') {
+      const detail = { channel, key, entity, value, time: this.#entryTimes[at]! }
+      return { type, number, timeMs, detail }
+    }
     return { type, number, timeMs, detail: value } as KeptEvent
   }
 

@@ -27,7 +27,7 @@ export class History {
     this.clock = clock
     this.#startedMs = clock.wallMs()
     for (const { entity, name } of node.members()) this.#names.set(entity, name)
-    const [events, { signal }] = [this.#events, this.#closing]
+    const { signal } = this.#closing
     node.addEventListener(
       'member',
       ({ detail }) => void this.#names.set(detail.entity, detail.name),
@@ -43,10 +43,10 @@ export class History {
       }
       node.addEventListener(type, listener, { signal })
     }
-    keep('entry', (detail, timeMs) => events.addEntry(detail, timeMs))
-    keep('change', (detail, timeMs) => events.addChange(detail, timeMs))
+    keep('entry', (detail, timeMs) => this.#events.addEntry(detail, timeMs))
+    keep('change', (detail, timeMs) => this.#events.addChange(detail, timeMs))
     for (const type of ['member', 'alarm'] as const)
-      keep(type, (detail, timeMs) => events.addOther(type, detail, timeMs))
+      keep(type, (detail, timeMs) => this.#events.addOther(type, detail, timeMs))
   }
 
   /** The number of the latest event. */
