@@ -17,11 +17,14 @@ type State =
   | { readonly kind: 'sound' }
   /** The copy is being extended to this length, and takes no other message meanwhile. */
   | { readonly kind: 'receiving'; readonly length: number }
-  /** The copy differs from the author's feed, and must be fetched again. */
-  | { readonly kind: 'corrupt' }
+  /**
+   * The copy differs from a signed head, and must be fetched again. Either of the two can be from
+   * before the author's return to a snapshot. So the new copy must have at least the heartbeat that
+   * the author had announced by then.
+   */
+  | { readonly kind: 'corrupt'; readonly leastHeartbeat: number }
 
 const sound: State = { kind: 'sound' }
-const corrupt: State = { kind: 'corrupt' }
 
 /** The segments of a feed while updates are added to them. */
 interface Segments {
@@ -80,10 +83,12 @@ export class FeedCopy extends Feed {
    * key when it has a new value, in order.
    */
   *receive({ first, updates, ...head }: Message, via: Via): Steps<void> {
+    const state = this.#state
     if (head.heartbeat <= (this.head?.heartbeat ?? 0)) return
+    if (state.kind === 'corrupt' && head.heartbeat < state.leastHeartbeat) return
 
     const isWholeFeed = first === head.oldStart
-    const isReplaced = isWholeFeed && (this.#state === corrupt || this.current.length < first)
+    const isReplaced = isWholeFeed && (state.kind === 'corrupt' || this.current.length < first)
     const base: Segments = isReplaced
       ? { old: undefined, current: new Segment(first) }
       : { old: this.old, current: this.current }
@@ -98,7 +103,9 @@ export class FeedCopy extends Feed {
       if (isReplaced) isApplied = yield* this.#replace(head, base.current, added)
       else isApplied = yield* this.#extend(head, added, { isBacklog })
     } finally {
-      this.#state = isApplied ? sound : corrupt
+      this.#state = isApplied
+        ? sound
+        : { kind: 'corrupt', leastHeartbeat: this.announced.heartbeat }
     }
   }
 
