@@ -43,6 +43,25 @@ test.for([3, 36])(
   },
 )
 
+// The times lie differently between the syncs with the site on the full line.
+test.for([32_000, 35_000, 39_000])(
+  'invariant 5: a relayed branch is dropped within 60 s, when the line of another has been full for %i ms',
+  async (fullMs) => {
+    const { cluster, branch } = await startSites(1, { roundTripMs: 150, nat: true })
+    cluster.hub.line(['server3'], { roundTripMs: 150, nat: true })
+    const slow = { roundTripMs: 600, kbitPerSecond: 1000, bufferMs: 3000 }
+    const line = cluster.hub.line(['server4', 'server5'], slow)
+    const [viewer] = (await cluster.add(3, { peers: ['server1'] })) as [VirtualServer]
+    await cluster.pass(30_000)
+    line.isFull = true
+    await cluster.pass(fullMs)
+    expect(shows(viewer, branch)).toBe(true)
+
+    branch.kill({ power: true })
+    await within(cluster, () => !shows(viewer, branch), 60_000, 100)
+  },
+)
+
 test('the end of a far process is noticed at once where its port can be reached', async () => {
   const { cluster, offices, branch } = await startSites(1, {})
   await cluster.pass(10_000)

@@ -104,6 +104,14 @@ export class FailureDetector implements Surroundings {
     return this.#uptime.now() >= health.evidenceAt + this.timeoutsOf(health).askMs
   }
 
+  /** Whether the verdict on a member that this neighbour relays waits only for a sync with it. */
+  isAwaited(neighbour: string): boolean {
+    return this.others().some(({ verdict, path }) => {
+      const isHeld = verdict.reason === 'relay-has-not-answered'
+      return isHeld && path.kind === 'relayed' && path.relay.peer === neighbour
+    })
+  }
+
   /** For how long no bytes have arrived on a link, without the stalls of this process. */
   silentMsOf(link: Link): number {
     return this.#uptime.now() - link.dataAt

@@ -18,7 +18,7 @@ const nearProgressMs = limits.progressMs(undefined)
 
 export interface SchedulerParts {
   readonly memberlist: Memberlist
-  readonly detector: Pick<FailureDetector, 'silentMsOf'>
+  readonly detector: Pick<FailureDetector, 'silentMsOf' | 'isAwaited'>
   readonly client: Pick<SyncClient, 'sync'>
   readonly clock: Clock
 }
@@ -125,7 +125,10 @@ export class SyncScheduler {
   #mustWait(peer: string, now: number): boolean {
     if (this.#running.has(peer)) return true
 
+    // A sync on a full link takes many seconds, and a dead member would keep its states meanwhile.
     const { memberlist, detector } = this.#parts
+    if (this.#isFar(peer) && detector.isAwaited(peer)) return false
+
     return [...this.#running].some(([other, beganAt]) => {
       const member = memberlist.find(other)
       const link = member?.health.link
