@@ -125,6 +125,8 @@ test.for([
 class Comparison {
   /** What is true now. A host can show the state before until the change has arrived. */
   readonly lamps: Map<string, DeviceState> = new Map()
+  /** A node that stops can take a change and cut off its answer. Then either state is right. */
+  readonly #unanswered = new Map<string, DeviceState>()
   longestMs = 0
   #wrongSince = new Map<string, number>()
   #isOver = false
@@ -132,6 +134,18 @@ class Comparison {
 
   constructor(hosts: readonly Host[]) {
     this.#done = Promise.all(hosts.map((host) => this.#watch(host)))
+  }
+
+  /** It fails without an error while the node is being replaced. */
+  async set({ client }: Host, lamp: string, state: DeviceState): Promise<void> {
+    try {
+      await client.setDeviceState(lamp, state)
+      this.lamps.set(lamp, state)
+      this.#unanswered.delete(lamp)
+    } catch (error) {
+      const { cause } = error as { cause?: NodeJS.ErrnoException }
+      if (cause?.code === 'ECONNRESET') this.#unanswered.set(lamp, state)
+    }
   }
 
   async end(): Promise<void> {
@@ -147,9 +161,10 @@ class Comparison {
       const shown = await client.deviceStates('Custom:lamp*').catch(() => undefined)
       for (const [lamp, state] of expected) {
         const key = `${host} ${lamp}`
+        const states = [state, this.#unanswered.get(lamp)]
         const isRight =
           shown === undefined ||
-          shown.some((each) => each.name === lamp && each.state === state) ||
+          shown.some((each) => each.name === lamp && states.includes(each.state)) ||
           this.lamps.get(lamp) !== state
         if (isRight) this.#wrongSince.delete(key)
         else {
@@ -183,17 +198,9 @@ test.for([
     const comparison = new Comparison(hosts)
     let isOver = false
     // One program on each host changes a lamp. While the node is being replaced, it tries again.
-    const programs = hosts.map(async ({ client }, index) => {
+    const programs = hosts.map(async (host, index) => {
       for (let turn = 0; !isOver; turn += 1) {
-        const [lamp, state] = [
-          `Custom:lamp${index}`,
-          turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE',
-        ] as const
-        const isSet = await client.setDeviceState(lamp, state).then(
-          () => true,
-          () => false,
-        )
-        if (isSet) comparison.lamps.set(lamp, state)
+        await comparison.set(host, `Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
         await setTimeout(300)
       }
     })
