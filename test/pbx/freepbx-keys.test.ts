@@ -2,7 +2,7 @@
  * On FreePBX a key does on every server what it does on its own, after nothing but the setup.
  * Phones are the judges.
  */
-import { afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { has } from '../machine.ts'
 import { example } from '../manual/pages.ts'
 import { during, pass, until } from '../wait.ts'
@@ -32,7 +32,7 @@ const paris: FreepbxOptions = {
   congested: { _10X: 1, _11X: 1 },
   hasBadNumber: false,
 }
-/** Its only trunk leads to the first server. */
+/** Its trunk 2 leads to the first server. Nothing answers at the end of its trunks 3 and 4. */
 const rome: FreepbxOptions = { extensions: [300, 301], phones: [300, 301], branch: '10.77.0.1' }
 
 describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with FreePBX', () => {
@@ -174,26 +174,63 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     expect(await call).toBe(200)
   })
 
-  test('a branch picks up a call of another branch through the head office, and a pickup that finds none ends', async () => {
-    const call = phone(300).dial('301')
-    await expect.poll(await phone(200).watch('301')).toBe('early')
-    expect(await phone(200).dial('**301')).toBe(200)
-    expect(await call).toBe(200)
-    await hangUp()
+  describe('through the head office', () => {
+    /** Each server on the way judges by its own Asterisk, which can be later than the key's. */
+    async function ringsOnAll(number: string): Promise<void> {
+      await expect.poll(await phone(200).watch(number)).toBe('early')
+      for (const server of [a, c])
+        await expect.poll(() => server.device(`PJSIP/${number}`)).toBe('RINGING')
+    }
 
-    // No server has this user, so each one passes the pickup on.
-    await c.run('lampfield set PJSIP/555 RINGING')
-    await expect.poll(await phone(200).watch('555')).toBe('early')
-    const from = a.manager.events.length
-    expect(await phone(200).dial('**555')).toBeGreaterThan(400)
-    const channels = a.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel')
-    const incoming = channels
-      .filter((event) => event['Exten'] === '**555' && event['Channel']!.startsWith('PJSIP/'))
-      .map((event) => event['Channel']!.split('-')[0])
-    // The pickup comes back once from the other branch, and ends there.
-    expect(incoming).toEqual(['PJSIP/sister', 'PJSIP/branch'])
-    // Each of the three trunks is tried once, unless the time of the attempt is over before.
-    expect(channels.length - incoming.length).toBeLessThanOrEqual(3)
+    /**
+     * No server has this user, so each one passes the pickup on. The results tell on which trunks
+     * of the head office it came in and went out.
+     */
+    async function pickUpNobody(number: string): Promise<Record<'in' | 'out', () => string[]>> {
+      await c.run(`lampfield set PJSIP/${number} RINGING`)
+      await ringsOnAll(number)
+      const from = a.manager.events.length
+      expect(await phone(200).dial(`**${number}`)).toBeGreaterThan(400)
+      for (const server of [a, b, c])
+        await expect.poll(() => server.console('core show channels concise')).toBe('')
+
+      const trunksWith = (extension: string): string[] =>
+        a.manager.events
+          .slice(from)
+          .filter(({ Event, Exten }) => Event === 'Newchannel' && Exten === extension)
+          .map(({ Channel }) => Channel!.split('-')[0]!)
+      return { in: () => trunksWith(`**${number}`), out: () => trunksWith('s') }
+    }
+
+    async function disableDeadTrunks(value: 'on' | 'off'): Promise<void> {
+      for (const trunk of [3, 4])
+        await c.manager.action('Setvar', { Variable: `OUTDISABLE_${trunk}`, Value: value })
+    }
+
+    test('a branch picks up a call of another branch', async () => {
+      const call = phone(300).dial('301')
+      await ringsOnAll('301')
+      expect(await phone(200).dial('**301')).toBe(200)
+      expect(await call).toBe(200)
+    })
+
+    test('a pickup that finds no call tries each trunk once, and ends where it comes back', async () => {
+      await disableDeadTrunks('on')
+      onTestFinished(() => disableDeadTrunks('off'))
+
+      const trunks = await pickUpNobody('555')
+
+      await expect.poll(trunks.in).toEqual(['PJSIP/sister', 'PJSIP/branch', 'IAX2/sister'])
+      await expect.poll(trunks.out).toEqual(['PJSIP/branch', 'PJSIP/sister', 'IAX2/sister'])
+    })
+
+    test('a pickup that finds no call also ends when a trunk of a branch does not answer', async () => {
+      const trunks = await pickUpNobody('556')
+
+      expect(trunks.in().slice(0, 2)).toEqual(['PJSIP/sister', 'PJSIP/branch'])
+      // The picker's two trunks have 5 s each, and the head office passes a number on once in 5 s.
+      expect(trunks.out().filter((trunk) => trunk === 'PJSIP/branch').length).toBeLessThanOrEqual(3)
+    })
   })
 
   test('the commands of check clear the lamp and the key that a deleted extension has left', async () => {
