@@ -54,7 +54,7 @@ const silence = 'silent host noticed (ms)'
 function headlineOf({ figures }: Result): string {
   const median = (measure: string): number => quantile(figures.get(measure)!.get('Lampfield')!, 0.5)
   return (
-    `With three nodes on one machine, a change reaches all in ${format(median('single change (ms)'))} ms, ` +
+    `With three nodes of the library on one machine, a change reaches all in ${format(median('single change (ms)'))} ms, ` +
     `a burst runs at ${format(median('changes per second, 20,000 at once'))} changes a second,\n` +
     `and a silent server is dropped after ${format(median(silence) / 1000)} s.`
   )

@@ -136,7 +136,7 @@ class Comparison {
     this.#done = Promise.all(hosts.map((host) => this.#watch(host)))
   }
 
-  /** It fails without an error while the node is being replaced. */
+  /** Changes a lamp and notes what to expect. A node that is being replaced may miss the change. */
   async set({ client }: Host, lamp: string, state: DeviceState): Promise<void> {
     try {
       await client.setDeviceState(lamp, state)

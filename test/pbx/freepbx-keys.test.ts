@@ -199,12 +199,18 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
           .slice(from)
           .filter(({ Event, Exten }) => Event === 'Newchannel' && Exten === extension)
           .map(({ Channel }) => Channel!.split('-')[0]!)
+      // Asterisk gives an outgoing channel the extension `s`.
       return { in: () => trunksWith(`**${number}`), out: () => trunksWith('s') }
     }
 
-    async function disableDeadTrunks(value: 'on' | 'off'): Promise<void> {
-      for (const trunk of [3, 4])
-        await c.manager.action('Setvar', { Variable: `OUTDISABLE_${trunk}`, Value: value })
+    /** The trunks of the third server that lead nowhere are disabled until the test ends. */
+    async function disableDeadTrunks(): Promise<void> {
+      for (const Variable of ['OUTDISABLE_3', 'OUTDISABLE_4']) {
+        await c.manager.action('Setvar', { Variable, Value: 'on' })
+        onTestFinished(async () => {
+          await c.manager.action('Setvar', { Variable, Value: 'off' })
+        })
+      }
     }
 
     test('a branch picks up a call of another branch', async () => {
@@ -215,8 +221,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     })
 
     test('a pickup that finds no call tries each trunk once, and ends where it comes back', async () => {
-      await disableDeadTrunks('on')
-      onTestFinished(() => disableDeadTrunks('off'))
+      await disableDeadTrunks()
 
       const trunks = await pickUpNobody('555')
 
@@ -229,7 +234,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
 
       expect(trunks.in().slice(0, 2)).toEqual(['PJSIP/sister', 'PJSIP/branch'])
       // The picker's two trunks have 5 s each, and the head office passes a number on once in 5 s.
-      expect(trunks.out().filter((trunk) => trunk === 'PJSIP/branch').length).toBeLessThanOrEqual(3)
+      const toBranch = trunks.out().filter((trunk) => trunk === 'PJSIP/branch')
+      expect(toBranch.length).toBeLessThanOrEqual(3)
     })
   })
 
