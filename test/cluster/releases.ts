@@ -7,6 +7,7 @@ export const revisions = {
   '0.3': 'c085828',
   '0.4': 'a9c76c5',
   '0.5': '999e915',
+  '0.6': 'aa0db69',
 } as const
 export type Release = keyof typeof revisions
 

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { deviceStates } from '../../model/device-state.ts'
+import type { Log } from '../environment.ts'
 import { unusable } from './errors.ts'
 import { format, openLevelStorage } from './level-storage.ts'
 import { openLevel } from './level.ts'
@@ -19,8 +20,8 @@ const countsPerMs = 2048
 export const isStoreOf01 = (directory: string): boolean => existsSync(join(directory, writesFile))
 
 /** Opens a store of today beside one of release 0.1, which stays as it is. */
-export async function openBesideStoreOf01(directory: string): Promise<Storage> {
-  const storage = await openLevelStorage(`${directory}-${format}`)
+export async function openBesideStoreOf01(directory: string, log: Log): Promise<Storage> {
+  const storage = await openLevelStorage(`${directory}-${format}`, log)
   try {
     await copyValues(directory, storage)
     return storage

@@ -1,27 +1,34 @@
 /**
  * What LevelDB and the file system report, as errors with a remedy. Only their messages tell it.
  */
+import { types } from 'node:util'
 import { LampfieldError } from '../../model/error.ts'
 
 /** abstract-level wraps the reason in "database failed to open". */
 function reasonOf(error: unknown): NodeJS.ErrnoException {
   let reason = error as Error
-  while (reason.cause instanceof Error) reason = reason.cause
+  // `instanceof` would miss an error of another realm, such as one of Node.js under Jest.
+  while (types.isNativeError(reason.cause)) reason = reason.cause
   return reason
 }
 
 export const isDiskFull = (error: unknown): boolean =>
   /no space left|quota exceeded/i.test(reasonOf(error).message)
 
+/** Returns a handler for `catch` that gives this result for a missing file, and throws otherwise. */
+export const ifMissing =
+  <Result>(result: Result) =>
+  (error: NodeJS.ErrnoException): Result => {
+    if (error.code === 'ENOENT') return result
+    throw error
+  }
+
 /** The error for a store that cannot be opened or read. */
 export function unusable(directory: string, cause: unknown): LampfieldError {
   if (cause instanceof LampfieldError) return cause
   const { code, message } = reasonOf(cause)
 
-  if (code === 'LEVEL_LOCKED') {
-    const sentence = `another node uses ${directory}: stop it, or give this one another data directory`
-    return new LampfieldError('data-directory-in-use', sentence, { cause })
-  }
+  if (code === 'LEVEL_LOCKED') return inUse(directory, { cause })
 
   // Only certain damage is called so, because the remedy gives up the data. LevelDB reports a file
   // that is missing or cut off as an I/O error.
@@ -36,6 +43,11 @@ export function unusable(directory: string, cause: unknown): LampfieldError {
     : ''
   const sentence = `${directory} cannot be used (${message})${remedy}`
   return new LampfieldError('data-directory-unusable', sentence, { cause })
+}
+
+export function inUse(directory: string, options?: ErrorOptions): LampfieldError {
+  const message = `another node uses ${directory}: stop it, or give this one another data directory`
+  return new LampfieldError('data-directory-in-use', message, options)
 }
 
 export function damaged(directory: string, reason: string, options?: ErrorOptions): LampfieldError {

@@ -4,8 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ClassicLevel } from 'classic-level'
 import { LampfieldError } from '../../model/error.ts'
+import type { Log } from '../environment.ts'
 import { version } from '../version.ts'
-import { damaged, isDiskFull, notKept, unusable } from './errors.ts'
+import { Claim } from './claim.ts'
+import { damaged, ifMissing, isDiskFull, notKept, unusable } from './errors.ts'
 import { openLevel } from './level.ts'
 import { contentOf, sealed, totalName, writtenSumOf, type Content } from './records.ts'
 import type { Storage } from './storage.ts'
@@ -26,23 +28,34 @@ const namesMax = 3
 type Level = ClassicLevel
 
 /** Opens the store in a directory, and creates both if they are missing. */
-export async function openLevelStorage(directory: string): Promise<Storage> {
+export async function openLevelStorage(directory: string, log: Log): Promise<Storage> {
+  let claim: Claim | undefined
   try {
     await mkdir(directory, { recursive: true, mode: 0o700 })
     const writer = await checkFiles(directory)
-    await checkTables(directory)
+    claim = new Claim(directory)
+    await checkTables(directory, log)
 
-    const storage = new LevelStorage(directory, writer === version)
+    const storage = new LevelStorage(directory, { claim, log, isLabelled: writer === version })
     await storage.open()
     return storage
   } catch (error) {
+    claim?.release()
     throw unusable(directory, error)
   }
+}
+
+interface LevelOptions {
+  readonly claim: Claim
+  readonly log: Log
+  readonly isLabelled: boolean
 }
 
 class LevelStorage implements Storage {
   loss: string | undefined
   readonly #directory: string
+  readonly #claim: Claim
+  readonly #log: Log
   /** Undefined while the disk is full, and after a failed write, when LevelDB accepts no more. */
   #level: Level | undefined
   /** Whether the file FORMAT names this release. */
@@ -56,8 +69,10 @@ class LevelStorage implements Storage {
   /** The batch that will take the pending values. Undefined once it has begun. */
   #nextBatch: Promise<void> | undefined
 
-  constructor(directory: string, isLabelled: boolean) {
+  constructor(directory: string, { claim, log, isLabelled }: LevelOptions) {
     this.#directory = directory
+    this.#claim = claim
+    this.#log = log
     this.#isLabelled = isLabelled
   }
 
@@ -92,7 +107,7 @@ class LevelStorage implements Storage {
   /** LevelDB keeps no order among batches, so each one waits for the one before. */
   write(name: string, value: unknown): Promise<void> {
     this.#pending.set(name, value)
-    this.#nextBatch ??= this.#lastBatch.catch(() => {}).then(() => this.#writePending())
+    this.#nextBatch ??= Promise.allSettled([this.#lastBatch]).then(() => this.#writePending())
     this.#lastBatch = this.#nextBatch
     return this.#nextBatch
   }
@@ -101,9 +116,10 @@ class LevelStorage implements Storage {
     // A value can arrive during the wait, and its batch would open the store again.
     for (let awaited; awaited !== this.#lastBatch;) {
       awaited = this.#lastBatch
-      await awaited.catch(() => {})
+      await Promise.allSettled([awaited])
     }
     await this.#release()
+    this.#claim.release()
   }
 
   async #writePending(): Promise<void> {
@@ -164,7 +180,9 @@ class LevelStorage implements Storage {
   }
 
   async #release(): Promise<void> {
-    await this.#level?.close().catch(() => {})
+    await this.#level?.close().catch((error: Error) => {
+      this.#log.debug(`closing ${this.#directory} failed: ${error.message}`)
+    })
     this.#level = undefined
   }
 }
@@ -174,8 +192,10 @@ class LevelStorage implements Storage {
  */
 async function checkFiles(directory: string): Promise<string | undefined> {
   const files = await readdir(directory)
-  // LevelDB would take such a directory for an empty one, and delete what is left.
-  if (!files.includes('CURRENT') && files.some((file) => /^MANIFEST-|\.(ldb|log)$/.test(file))) {
+  // LevelDB would take such a directory for an empty one, and delete what is left. It writes its
+  // first manifest before CURRENT, so a crash can leave that one alone.
+  const hasData = files.some((file) => /^MANIFEST-(?!000001$)|\.(ldb|log)$/.test(file))
+  if (hasData && !files.includes('CURRENT')) {
     throw damaged(directory, 'its file CURRENT is missing')
   }
   if (!files.includes(formatFile)) return undefined
@@ -232,7 +252,7 @@ async function readCopy(directory: string): Promise<Content | undefined> {
 
 /** LevelDB skips damaged parts of its log when it is opened, and says so only in its file LOG. */
 async function skippedBytes(directory: string): Promise<number> {
-  const notes = await readFile(join(directory, 'LOG'), 'utf8').catch(() => '')
+  const notes = await readFile(join(directory, 'LOG'), 'utf8').catch(ifMissing(''))
   const counts = [...notes.matchAll(/: dropping (\d+) bytes/g)].map(([, bytes]) => Number(bytes))
   return counts.reduce((sum, count) => sum + count, 0)
 }

@@ -1,19 +1,20 @@
 /**
- * LevelDB trusts its tables, and some damage makes it abort the process. So a store with a damaged
- * table is first read by another process.
+ * LevelDB trusts its tables, and some damage makes it abort the process. So if a table has a wrong
+ * checksum, another process first tries a copy of the store.
  */
-import { execFile } from 'node:child_process'
-import { cp, mkdtemp, readdir, readFile, realpath, rm } from 'node:fs/promises'
+import { execFile, type ExecFileException } from 'node:child_process'
+import { cp, readdir, readFile, rm } from 'node:fs/promises'
 // Bundles often begin with an import of `createRequire`, with which a named one would collide.
 import nodeModule from 'node:module'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { damaged } from './errors.ts'
+import type { Log } from '../environment.ts'
+import { damaged, ifMissing } from './errors.ts'
 
 /** A table is a row of blocks, each followed by its CRC-32C, and then a footer. */
 const footerBytes = 48
 const sumBytes = 4
+const footerEnd = Buffer.from('57fb808b247547db', 'hex')
 
 const crcOfByte = Uint32Array.from({ length: 256 }, (_, byte) => {
   let crc = byte
@@ -21,25 +22,60 @@ const crcOfByte = Uint32Array.from({ length: 256 }, (_, byte) => {
   return crc
 })
 
+const corruptionExitCode = 65
+const crashSignals = ['SIGABRT', 'SIGBUS', 'SIGSEGV']
+
 /** Reads and rewrites all tables. Its arguments are the path of `classic-level` and of a store. */
-const trial = `
+const trialScript = `
   const level = new (require(process.argv[1]).ClassicLevel)(process.argv[2])
-  level.values().all().then(() => level.compactRange('', '\\uffff'))
+  level.values().all().then(() => level.compactRange('', '\\uffff')).catch((error) => {
+    console.error(error.message)
+    process.exit(error.code === 'LEVEL_CORRUPTION' ? ${corruptionExitCode} : 1)
+  })
 `
 const trialMaxMs = 60_000
 
-/** Throws `store-damaged` if this process cannot safely open the store. */
-export async function checkTables(directory: string): Promise<void> {
+type Trial =
+  | { readonly kind: 'readable' | 'unreadable' }
+  | { readonly kind: 'inconclusive'; readonly reason: string }
+
+/**
+ * Throws `store-damaged` if LevelDB is seen to fail on a table. If the trial cannot run, the store
+ * is opened without it, and the checksums of its records still keep wrong values out.
+ */
+export async function checkTables(directory: string, log: Log): Promise<void> {
+  const copy = `${directory}-trial`
+  // A crash during a trial leaves its copy behind.
+  await rm(copy, { recursive: true, force: true })
+
+  const table = await findDamagedTable(directory)
+  if (table === undefined) return
+
+  const trial = await runTrial(directory, copy)
+  if (trial.kind === 'unreadable') throw damaged(directory, `its table ${table} cannot be read`)
+  if (trial.kind === 'inconclusive') {
+    log.warn(
+      `${join(directory, table)} has a wrong checksum, and could not be tested on a copy ` +
+        `(${trial.reason}). If the node crashes now, restore ${directory} from a backup`,
+    )
+  }
+}
+
+async function findDamagedTable(directory: string): Promise<string | undefined> {
   const tables = (await readdir(directory)).filter((file) => file.endsWith('.ldb'))
   for (const table of tables) {
     // Another node can be using the store, and have removed the table.
-    const bytes = await readFile(join(directory, table)).catch(() => undefined)
-    if (bytes === undefined || hasSoundBlocks(bytes)) continue
-
-    if (await isReadable(directory)) return
-    throw damaged(directory, `its table ${table} cannot be read`)
+    const bytes = await readFile(join(directory, table)).catch(ifMissing(Buffer.alloc(0)))
+    if (hasFooter(bytes) && !hasSoundBlocks(bytes)) return table
   }
+  return undefined
 }
+
+/**
+ * LevelDB reads no block of a file without a footer. It deletes a table that it had not finished,
+ * and reports one that was cut off later.
+ */
+const hasFooter = (table: Buffer): boolean => table.subarray(-footerEnd.length).equals(footerEnd)
 
 /** The end of a block is found by its checksum, so nothing else of the format must be known. */
 function hasSoundBlocks(table: Buffer): boolean {
@@ -62,18 +98,22 @@ function hasSoundBlocks(table: Buffer): boolean {
 /** LevelDB stores a checksum in this form. */
 const masked = (crc: number): number => (((crc >>> 15) | (crc << 17)) + 0xa282ead8) | 0
 
-async function isReadable(directory: string): Promise<boolean> {
-  const copy = await mkdtemp(join(tmpdir(), 'lampfield-'))
+async function runTrial(directory: string, copy: string): Promise<Trial> {
   try {
-    await cp(directory, copy, { recursive: true })
-    const program = await realpath(process.argv[1] ?? '.')
-    const library = nodeModule.createRequire(program).resolve('classic-level')
-    await promisify(execFile)(process.execPath, ['-e', trial, library, copy], {
-      timeout: trialMaxMs,
-    })
-    return true
-  } catch {
-    return false
+    // A CommonJS bundle has no `import.meta.url`.
+    const require = nodeModule.createRequire(import.meta.url ?? __filename)
+    const args = ['-e', trialScript, require.resolve('classic-level'), copy]
+
+    await cp(directory, copy, { recursive: true, dereference: true })
+    await promisify(execFile)(process.execPath, args, { timeout: trialMaxMs })
+    return { kind: 'readable' }
+  } catch (error) {
+    const { code, signal, stderr, message } = error as ExecFileException
+    const hasCrashed = crashSignals.includes(signal ?? '')
+    if (hasCrashed || code === corruptionExitCode) return { kind: 'unreadable' }
+
+    const [reason = ''] = (stderr || signal || message).split('\n')
+    return { kind: 'inconclusive', reason }
   } finally {
     await rm(copy, { recursive: true, force: true })
   }

@@ -186,16 +186,19 @@ test(`invariant 17: with any changed bit a start has the right values, or report
   expect(outcomes.reported).toBeGreaterThan(10)
 })
 
-test('release 0.5 reads a store with checksums, and what it writes there is no damage', async () => {
-  const dataDirectory = await directoryWith(numbers)
-  const earlier = nodeIn(dataDirectory, {}, await libraryOf('0.5'))
-  await earlier.start()
-  expect(valuesOf(earlier)).toEqual(numbers)
-  await earlier.set('shared_db', 'desk/1', 'changed')
-  await earlier.stop()
+test.for(['0.5', '0.6'] as const)(
+  'what release %s writes into a store of today is no damage',
+  async (release) => {
+    const dataDirectory = await directoryWith(numbers)
+    const earlier = nodeIn(dataDirectory, {}, await libraryOf(release))
+    await earlier.start()
+    expect(valuesOf(earlier)).toEqual(numbers)
+    await earlier.set('shared_db', 'desk/1', 'changed')
+    await earlier.stop()
 
-  await using node = nodeIn(dataDirectory)
-  await node.start()
-  expect(valuesOf(node)).toEqual({ ...numbers, 'desk/1': 'changed' })
-  expect(await damageAlarmsOf(node)).toEqual([])
-})
+    await using node = nodeIn(dataDirectory)
+    await node.start()
+    expect(valuesOf(node)).toEqual({ ...numbers, 'desk/1': 'changed' })
+    expect(await damageAlarmsOf(node)).toEqual([])
+  },
+)

@@ -13,6 +13,7 @@ import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { silentLog } from '../../../src/cluster/environment.ts'
 import { openLevelStorage } from '../../../src/cluster/storage/level-storage.ts'
 import { has } from '../../machine.ts'
 import { pass } from '../../wait.ts'
@@ -179,11 +180,11 @@ test('a changed bit in the log of the store is an alarm, until the next start', 
 })
 
 test('a value that waits behind another write when the store is closed reaches the disk', async () => {
-  const storage = await openLevelStorage(join(directory, 'store'))
+  const storage = await openLevelStorage(join(directory, 'store'), silentLog)
   const first = storage.write('first', 1)
   await Promise.resolve()
   await Promise.all([first, storage.write('second', 2), storage.close()])
-  const again = await openLevelStorage(join(directory, 'store'))
+  const again = await openLevelStorage(join(directory, 'store'), silentLog)
   expect(Object.fromEntries(await again.read())).toEqual({ first: 1, second: 2 })
   await again.close()
 })

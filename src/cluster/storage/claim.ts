@@ -1,0 +1,53 @@
+/**
+ * Keeps a second node of this process away from a store.
+ *
+ * LevelDB keeps other processes away with an fcntl lock. But a process loses such a lock when it
+ * closes any descriptor of the file, and LevelDB does so when it refuses a second user. So a second
+ * node must not get that far.
+ *
+ * A node claims its store by keeping the file CLAIM open. All threads and all copies of this
+ * library share the descriptors of their process, and a crash leaves none behind.
+ */
+import { closeSync, existsSync, fstatSync, openSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { inUse, isDiskFull } from './errors.ts'
+
+/** Windows has no such directory, and no fcntl locks either. */
+const descriptorDirectory = '/dev/fd'
+
+export class Claim {
+  /** Undefined after the release, and if the disk has no room for an empty file. */
+  #descriptor: number | undefined
+
+  /** Throws `data-directory-in-use` if this process has claimed the store already. */
+  constructor(directory: string) {
+    try {
+      this.#descriptor = openSync(join(directory, 'CLAIM'), 'a')
+      if (isOpenTwice(this.#descriptor)) throw inUse(directory)
+    } catch (error) {
+      this.release()
+      if (!isDiskFull(error)) throw error
+    }
+  }
+
+  release(): void {
+    if (this.#descriptor !== undefined) closeSync(this.#descriptor)
+    this.#descriptor = undefined
+  }
+}
+
+function isOpenTwice(own: number): boolean {
+  const file = fileOf(own)
+  const all = existsSync(descriptorDirectory) ? readdirSync(descriptorDirectory).map(Number) : []
+  return all.some((other) => other !== own && fileOf(other) === file)
+}
+
+function fileOf(descriptor: number): string | undefined {
+  try {
+    const { dev, ino } = fstatSync(descriptor, { bigint: true })
+    return `${dev}:${ino}`
+  } catch {
+    // The descriptor was closed meanwhile, as that of the listing itself always is.
+    return undefined
+  }
+}
