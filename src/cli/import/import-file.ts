@@ -36,10 +36,7 @@ export async function readImportFile(
   const refusing = replaces || lacksFamily ? faults : faults.filter(({ isWarning }) => !isWarning)
   if (refusing.length > 0) throw refusal(...faultLines(name, refusing))
 
-  if (lacksFamily) {
-    const keys = rows.flatMap((row) => ('key' in row ? [row.key] : []))
-    throw refusal(`${name} has no value of the family ${family}${familyHint(family, keys)}`)
-  }
+  if (lacksFamily) throw refusal(`${name} has no value of the family ${family}`)
   if (values.length > importLimits.values)
     throw refusal(`${name} has more than ${counted(importLimits.values, 'value')}: divide the file`)
   if (Buffer.byteLength(JSON.stringify({ values })) > importLimits.requestBytes) {
@@ -93,11 +90,16 @@ function checked(
         `the key has no family, and the argument ${family} only selects keys: ` +
         `write ${family}/${printable(row.key)}, or add a column "family"`
       faults.push({ line: row.line, fault, isWarning: true })
+    } else if (isInFamily(loosely(row.key), loosely(family ?? ''))) {
+      const fault = `the key ${printable(row.key)} is not in the family ${family}, because case and spaces matter: correct or remove it`
+      faults.push({ line: row.line, fault, isWarning: true })
     }
   }
 
   return { values: Array.from(byKey.values(), ({ line, ...value }) => value), faults }
 }
+
+const loosely = (name: string): string => name.toLowerCase().replaceAll(/[\s\p{Cf}]/gu, '')
 
 function conflictOf(first: Row, later: Row): string | undefined {
   if (first.value === later.value && first.expiresAt === later.expiresAt) return undefined

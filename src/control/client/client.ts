@@ -48,8 +48,8 @@ export const apiVersion = '2'
 
 /** A local node answers within milliseconds. */
 const answerMaxMs = 5000
-/** The node asks the other members for a check, and waits up to a minute for a far one. */
-const checkMaxMs = 65_000
+/** The node waits up to a minute for other members: in a check, and until it has joined. */
+const clusterMaxMs = 65_000
 /**
  * The node waits two seconds for each change of a round trip, and as long for the question before
  * it.
@@ -119,8 +119,7 @@ export class ControlClient {
   members = (): Promise<Member[]> => this.#ask('/members')
   channels = (): Promise<Channel[]> => this.#ask('/channels')
   hints = (): Promise<Hint[]> => this.#ask('/hints')
-  /** The first request notices soon if the node hangs. */
-  check = (): Promise<Check> => this.node().then(() => this.#ask('/check', { waitMs: checkMaxMs }))
+  check = (): Promise<Check> => this.#askSlow('/check')
   /** The state of the SIP bridge. Rejects with `not-found` in a node without one. */
   asterisk = <Status>(): Promise<Status> => this.#ask('/asterisk')
 
@@ -139,7 +138,11 @@ export class ControlClient {
    * Drops a server that is dead or has left from the lists of all nodes. False if there is none of
    * this name.
    */
-  forget = (server: string): Promise<boolean> => this.#remove(`/members/${pathOf(server)}`)
+  forget = (server: string): Promise<boolean> =>
+    this.#askSlow(`/members/${pathOf(server)}`, { method: 'DELETE' }).then(
+      () => true,
+      ifNotFound(false),
+    )
 
   /**
    * Changes a device of its own so many times, and measures how long each change takes to every
@@ -149,7 +152,7 @@ export class ControlClient {
     this.#ask('/roundTrips', {
       method: 'POST',
       query: { changes },
-      waitMs: checkMaxMs + changes * changeMaxMs,
+      waitMs: clusterMaxMs + changes * changeMaxMs,
     })
 
   explain = (channel: string, key: string): Promise<Explanation> =>
@@ -173,7 +176,8 @@ export class ControlClient {
   unsetDeviceState = (name: string): Promise<boolean> =>
     this.#remove(`/deviceStates/${pathOf(name)}`)
 
-  values = (family?: string): Promise<DatabaseValue[]> => this.#ask('/db', { query: { family } })
+  values = (family?: string): Promise<DatabaseValue[]> =>
+    this.#askSlow('/db', { query: { family } })
   /** Undefined if there is no such key. */
   value = (key: string): Promise<DatabaseValue | undefined> =>
     this.#ask<DatabaseValue>(`/db/${pathOf(key)}`).catch(ifNotFound(undefined))
@@ -286,6 +290,12 @@ export class ControlClient {
 
   #remove(path: string): Promise<boolean> {
     return this.#ask(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
+  }
+
+  /** For a request in which the node waits for others. A quick one first notices if it hangs. */
+  async #askSlow<Answer>(path: string, question: Question = {}): Promise<Answer> {
+    await this.node()
+    return this.#ask(path, { ...question, waitMs: clusterMaxMs })
   }
 
   async #ask<Answer>(path: string, question: Question = {}): Promise<Answer> {

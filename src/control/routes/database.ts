@@ -10,7 +10,7 @@ import { forwardings } from '../../model/database.ts'
 import { invalid, type LampfieldError } from '../../model/error.ts'
 import { apiRoot } from '../client/client.ts'
 import { BulkWriter, importLimits, isInFamily, type Report } from './database-bulk.ts'
-import { about, does, notFound, pathEnd, type App, type Sources } from './route.ts'
+import { about, does, notFound, pathEnd, untilJoined, type App, type Sources } from './route.ts'
 import { DatabaseValue, listOf, Progress, ttlMs } from '../schemas.ts'
 
 const channel = 'shared_db'
@@ -42,12 +42,11 @@ export function databaseRoutes(app: App, { node }: Sources): void {
   app.get(
     `${apiRoot}/db`,
     about('listValues', 'The shared values of a family', listOf(DatabaseValue), search),
-    ({ query: { family, expiring } }) =>
-      node
-        .list(channel)
-        .filter(
-          ({ key, expiresAt }) => isInFamily(key, family) && (!expiring || expiresAt !== undefined),
-        ),
+    async ({ query: { family, expiring } }) => {
+      await untilJoined(node)
+      const values = node.list(channel).filter(({ key }) => isInFamily(key, family))
+      return expiring ? values.filter(({ expiresAt }) => expiresAt !== undefined) : values
+    },
   )
   app.get(
     path,
@@ -165,6 +164,7 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
     `${apiRoot}/db`,
     { schema: { ...replace, body, response: { ...replace.response, ...lines } }, ...upload },
     async ({ query, body }, reply) => {
+      await untilJoined(node)
       const progress = await progressOf((report) =>
         writer.replaceFamily(query.family, body.values, report),
       )
@@ -179,6 +179,7 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
     `${apiRoot}/db`,
     { schema: { ...remove, response: { ...remove.response, ...lines } } },
     async ({ query }, reply) => {
+      await untilJoined(node)
       const progress = await progressOf((report) => writer.deleteFamily(query.family, report))
       return reply.type(linesType).send(progress)
     },

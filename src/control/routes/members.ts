@@ -7,7 +7,7 @@ import { sameNumberNote } from '../inspection/same-number.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import { isListed } from './channels.ts'
-import { about, notFound, pathEnd, type App, type Sources } from './route.ts'
+import { about, notFound, pathEnd, untilJoined, type App, type Sources } from './route.ts'
 
 /** A check waits so long for other members, or as long as a far one can be silent. */
 const checkMaxMs = 10_000
@@ -27,6 +27,7 @@ export function memberRoutes(app: App, { node }: Sources): void {
   )
 
   app.delete('/members/*', forget, async ({ params: { '*': server } }) => {
+    await untilJoined(node)
     if (await node.forget(server)) return null
     throw notFound(`there is no server ${server}`)
   })
