@@ -111,6 +111,17 @@ export function onAbort(
   else signal?.addEventListener('abort', call, { once: true, signal: settled })
 }
 
+/** Resolves when all promises have settled, or when the signal is aborted. */
+export async function settledOrAborted(
+  promises: Iterable<Promise<unknown>>,
+  signal: AbortSignal,
+): Promise<void> {
+  const settled = new AbortController()
+  const aborted = new Promise<void>((resolve) => onAbort(signal, settled.signal, resolve))
+  await Promise.race([Promise.allSettled(promises), aborted])
+  settled.abort()
+}
+
 export const logLevels = ['error', 'warn', 'info', 'debug'] as const
 export type LogLevel = (typeof logLevels)[number]
 

@@ -1,22 +1,14 @@
 /** Serves the HTTP application on a socket in the data directory, and over TCP. */
-import { once } from 'node:events'
 import { chmod, rm } from 'node:fs/promises'
-import {
-  createServer,
-  type IncomingMessage,
-  type RequestListener,
-  type Server,
-  type ServerResponse,
-} from 'node:http'
-import type { AddressInfo, ListenOptions } from 'node:net'
+import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { pause, systemClock, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
-import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { authorise, readTokens, type HttpOptions, type Tokens } from './access.ts'
-import { createApp, isFromDialplan, problemType, requestMaxBytes } from './app.ts'
-import { socketPath } from './client/client.ts'
+import { createApp, isFromDialplan, problemType } from './app.ts'
+import { apiRoot, socketPath } from './client/client.ts'
 import { EventStreams } from './events/streams.ts'
 import { History } from './events/history.ts'
+import { Listener } from './listener.ts'
 import type { Program } from './routes/route.ts'
 import type { Problem } from './schemas.ts'
 
@@ -25,19 +17,11 @@ export interface ControlOptions extends Program {
   readonly clock?: Clock
 }
 
-const timeouts = { headersTimeout: 5000, requestTimeout: 10_000, connectionsCheckingInterval: 1000 }
-/** Event streams, and a few more connections for each page, scraper and script. */
-const connectionsMax = 256
-/**
- * A connection that carries nothing for this time is closed. Event streams are never silent for so
- * long.
- */
-const silentMaxMs = 60_000
 /** When the node stops, readers of event streams have this time to receive the last event. */
 const farewellMs = 100
 
 interface TcpServer {
-  readonly server: Server
+  readonly listener: Listener
   readonly options: HttpOptions
   tokens: Tokens
 }
@@ -53,7 +37,7 @@ export class ControlServer {
   readonly #history: History
   readonly #streams: EventStreams
   #answer: RequestListener = () => {}
-  #socket: Server | undefined
+  #socket: Listener | undefined
   #tcp: TcpServer | undefined
   #refused = 0
 
@@ -68,7 +52,7 @@ export class ControlServer {
   /** The address over TCP, such as `http://127.0.0.1:8088`. */
   get url(): string | undefined {
     if (this.#tcp === undefined) return undefined
-    const { address, family, port } = this.#tcp.server.address() as AddressInfo
+    const { address, family, port } = this.#tcp.listener.address
     return `http://${family === 'IPv6' ? `[${address}]` : address}:${port}`
   }
 
@@ -99,7 +83,7 @@ export class ControlServer {
     try {
       // A process that was killed leaves its socket behind.
       await rm(path, { force: true })
-      this.#socket = await listen(this.#answer, { path }, 'data-directory-unusable')
+      this.#socket = await Listener.open(this.#answer, { path }, 'data-directory-unusable')
       await chmod(path, 0o600)
     } catch (error) {
       await this.stop()
@@ -120,10 +104,11 @@ export class ControlServer {
       before.options.port === options.port
     ) {
       before.tokens = tokens
+      before.listener.abort((request) => typeof authorise(request, tokens) !== 'string')
       return
     }
     // The old address can contain the new one, so it must be free first.
-    if (before !== undefined) await close(before.server)
+    if (before !== undefined) await before.listener.close()
     this.#tcp = undefined
     try {
       if (options !== undefined) this.#tcp = await this.#listenOnTcp(options, tokens)
@@ -133,23 +118,34 @@ export class ControlServer {
     }
   }
 
-  /** Ends event streams and connections, and removes the socket. */
-  async stop(): Promise<void> {
+  /** Lets requests finish until the deadline, ends event streams, and removes the socket. */
+  async stop(deadline: AbortSignal = AbortSignal.abort()): Promise<void> {
+    const listeners = [this.#socket, this.#tcp?.listener].filter((each) => each !== undefined)
+    // A dialplan still gets its responses while an import finishes.
+    for (const listener of listeners) {
+      await listener.finish((request) => !isEventStream(request), deadline)
+    }
+
     this.#history.close()
     if (this.#streams.size > 0) await pause(this.#clock, farewellMs)
-    const servers = [this.#socket, this.#tcp?.server].filter((server) => server !== undefined)
-    this.#socket = this.#tcp = undefined
-    await Promise.all(servers.map(close))
+    for (const listener of listeners) listener.abort(isEventStream)
+
+    this.#socket = undefined
+    this.#tcp = undefined
+    const unfinished = await Promise.all(listeners.map((listener) => listener.close(deadline)))
+    for (const request of unfinished.flat().filter((each) => !isEventStream(each))) {
+      this.#options.log.warn(`the stop cut off the request ${request.method} ${pathOf(request)}`)
+    }
   }
 
   async #listenOnTcp(options: HttpOptions, tokens: Tokens): Promise<TcpServer> {
     const { host, port } = options
-    const server = await listen(
+    const listener = await Listener.open(
       (request, response) => this.#answerIfAllowed(request, response, tcp.tokens),
       { host, port },
       'address-unusable',
     )
-    const tcp: TcpServer = { server, options, tokens }
+    const tcp: TcpServer = { listener, options, tokens }
     return tcp
   }
 
@@ -181,29 +177,6 @@ function refuse(request: IncomingMessage, response: ServerResponse, refusal: Pro
     response.writeHead(refusal.status, { 'content-type': problemType }).end(JSON.stringify(refusal))
 }
 
-async function listen(
-  answer: RequestListener,
-  where: ListenOptions,
-  code: ErrorCode,
-): Promise<Server> {
-  const server = createServer({ ...timeouts, maxHeaderSize: requestMaxBytes }, answer)
-  server.maxConnections = connectionsMax
-  server.timeout = silentMaxMs
-  try {
-    await once(server.listen(where), 'listening')
-    return server
-  } catch (cause) {
-    const place = where.path ?? `${where.host} port ${where.port}`
-    throw new LampfieldError(
-      code,
-      `HTTP cannot be served on ${place}: ${(cause as Error).message}`,
-      { cause },
-    )
-  }
-}
+const pathOf = ({ url = '' }: IncomingMessage): string => url.replace(/\?.*/, '')
 
-async function close(server: Server): Promise<void> {
-  const closed = once(server.close(), 'close')
-  server.closeAllConnections()
-  await closed
-}
+const isEventStream = (request: IncomingMessage): boolean => pathOf(request) === `${apiRoot}/events`

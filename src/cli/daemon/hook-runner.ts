@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
-import type { Log } from '../../cluster/environment.ts'
+import { settledOrAborted, systemClock, type Log } from '../../cluster/environment.ts'
 import { hookFault } from './hook-file.ts'
 
 /** What a hook sees of the environment of this process. */
@@ -29,6 +29,8 @@ export class HookRunner {
   readonly counts = { hook_runs: 0, hook_failures: 0, hook_changes_dropped: 0 }
   readonly #log: Log
   readonly #dataDirectory: string
+  /** The end of each run in progress, by the controller that kills its process. */
+  readonly #running = new Map<AbortController, Promise<void>>()
 
   constructor(log: Log, dataDirectory: string) {
     this.#log = log
@@ -42,7 +44,27 @@ export class HookRunner {
   }
 
   /** Resolves when the process has exited. A failure is logged. */
-  async run({ program, args, cause, timeLimitS, isInitial }: Run): Promise<void> {
+  async run(run: Run): Promise<void> {
+    const kill = new AbortController()
+    const timeout = new Error(`it took longer than ${run.timeLimitS} s`)
+    const cancelTimeout = systemClock.after(run.timeLimitS * 1000, () => kill.abort(timeout))
+
+    const ended = this.#spawn(run, kill.signal)
+    this.#running.set(kill, ended)
+    await ended
+    this.#running.delete(kill)
+    cancelTimeout()
+  }
+
+  /** Lets the running hooks finish until the deadline, and kills the others. */
+  async stop(deadline: AbortSignal): Promise<void> {
+    await settledOrAborted(this.#running.values(), deadline)
+    for (const kill of this.#running.keys())
+      kill.abort(new Error('the stop of the node cut it off'))
+    await Promise.all(this.#running.values())
+  }
+
+  async #spawn({ program, args, cause, isInitial }: Run, kill: AbortSignal): Promise<void> {
     const env = {
       ...Object.fromEntries(Object.entries(process.env).filter(([name]) => inherited.test(name))),
       LAMPFIELD_DATA_DIR: this.#dataDirectory,
@@ -57,7 +79,7 @@ export class HookRunner {
         detached: true,
         stdio: ['ignore', 'ignore', 'pipe'],
       })
-      await supervise(child, timeLimitS)
+      await supervise(child, kill)
     } catch (error) {
       const reason = hookFault(program) ?? (error as Error).message
       this.counts.hook_failures += 1
@@ -66,8 +88,8 @@ export class HookRunner {
   }
 }
 
-/** Waits for the exit, and throws the reason of a failure. Only the time limit kills children. */
-async function supervise(child: ChildProcess, timeLimitS: number): Promise<void> {
+/** Waits for the exit, and throws the reason of a failure. Only the signal kills children. */
+async function supervise(child: ChildProcess, kill: AbortSignal): Promise<void> {
   await once(child, 'spawn')
 
   // A background job would die of a closed pipe, so it stays open. It must not delay a stop.
@@ -78,10 +100,12 @@ async function supervise(child: ChildProcess, timeLimitS: number): Promise<void>
   })
 
   try {
-    await once(child, 'exit', { signal: AbortSignal.timeout(timeLimitS * 1000) })
-  } catch {
+    await once(child, 'exit', { signal: kill })
+  } catch (error) {
+    // A process that cannot be killed must not keep this one alive.
+    child.unref()
     process.kill(-child.pid!, 'SIGKILL')
-    throw new Error(`it took longer than ${timeLimitS} s`)
+    throw kill.reason ?? error
   }
   if (child.exitCode === 0) return
 

@@ -38,10 +38,13 @@ import { valueText, type Terminal } from '../terminal.ts'
 /** After a planned restart, the node meets the others within this time. */
 const meetMaxMs = 1000
 
-/**
- * A node that stops for good waits at most so long until others have its lasting values. Docker
- * kills it after 10 s.
- */
+/** The process exits this long after the signal at the latest. Docker would kill it after 10 s. */
+const stopMaxMs = 9500
+
+/** Running hooks and HTTP requests get this much of that time, and leaving gets the rest. */
+const graceMs = 5000
+
+/** A node that stops for good waits at most this long until others have its lasting values. */
 const handOverMs = 3000
 
 /** What takes effect when the configuration is read again. All other settings need a restart. */
@@ -58,10 +61,15 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
   const logger = createLogger(configuration.settings.general, terminal)
   const service = new Service(configuration, logger, version)
   const stopping = new AbortController()
+  const exitAtDeadline = (): void => {
+    logger.error(`the stop took ${stopMaxMs / 1000} s, and cut off ${service.step}`)
+    process.exit(1)
+  }
   const stop = (signal: NodeJS.Signals): void => {
     // The second Ctrl-C does not wait.
     if (stopping.signal.aborted) process.exit(1)
     stopping.abort(signal)
+    setTimeout(exitAtDeadline, stopMaxMs).unref()
   }
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGUSR2', stop)
   // In a terminal it means that the window was closed.
@@ -86,6 +94,8 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
 
 /** A node with everything that the program runs beside it. */
 class Service {
+  /** What a stop is waiting for, in the words of the log. */
+  step = 'the start of the node'
   readonly #node: Node
   readonly #bridge: Bridge | undefined
   readonly #hookRunner: HookRunner
@@ -244,12 +254,23 @@ class Service {
    * servers.
    */
   async stop(isRestart: boolean): Promise<void> {
-    const returnMs = isRestart ? this.#restart.begin() : 0
     if (isRestart) this.#changeHook.save()
     this.#useHooks(undefined)
-    await this.#control?.stop()
+
+    // The node still replicates meanwhile, so this wait is no part of the time that it asks the
+    // others for. Hooks come first, because they can run commands.
+    this.step = 'hooks and HTTP requests'
+    const grace = AbortSignal.timeout(graceMs)
+    await this.#hookRunner.stop(grace)
+    await this.#control?.stop(grace)
+
+    this.step = 'the last messages to Asterisk'
+    const returnMs = isRestart ? this.#restart.begin() : 0
     await this.#bridge?.stop({ returns: isRestart })
+
+    this.step = 'the last messages to other servers, or the last write to the disk'
     await this.#node.stop({ returnMs, handOverMs: isRestart ? 0 : handOverMs })
+    this.step = 'a pending DNS lookup or other system call'
   }
 
   /** Applies what can change while the node runs. Nothing changes if there are faults. */
