@@ -30,6 +30,7 @@ const programs = {
   'release 0.3': await bundleRevision('c085828'),
   'release 0.4': await bundleRevision('a9c76c5'),
   'release 0.5': await bundleRevision('999e915'),
+  'release 0.6': await bundleRevision('aa0db69'),
 }
 type Program = keyof typeof programs
 

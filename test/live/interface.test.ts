@@ -1,6 +1,6 @@
 /**
- * Whatever the programs and the libraries of c085828 (release 0.3.2), a9c76c5 (0.4.1) and 999e915
- * (0.5.0) offer, those of today offer too. `../promises` holds what each thing does.
+ * Whatever the programs and the libraries of releases 0.3.2 to 0.6.0 offer, those of today offer
+ * too. `../promises` holds what each thing does.
  */
 import { execFile, spawn } from 'node:child_process'
 import { dirname, join } from 'node:path'
@@ -15,6 +15,7 @@ const releases = [
   await bundleRevision('c085828'),
   await bundleRevision('a9c76c5'),
   await bundleRevision('999e915'),
+  await bundleRevision('aa0db69'),
 ]
 const programs = [await bundle('src/cli/main.ts'), ...releases]
 

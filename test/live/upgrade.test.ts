@@ -25,6 +25,7 @@ const release02 = await bundleRevision('0348c29')
 const release03 = await bundleRevision('c085828')
 const release04 = await bundleRevision('a9c76c5')
 const release05 = await bundleRevision('999e915')
+const release06 = await bundleRevision('aa0db69')
 
 /** A host with a data directory. Any release of the program can run there. */
 class Host {
@@ -83,6 +84,8 @@ test.for([
   ['a server of today joins the release 0.4', today, release04],
   ['the release 0.5 joins a server of today', release05, today],
   ['a server of today joins the release 0.5', today, release05],
+  ['the release 0.6 joins a server of today', release06, today],
+  ['a server of today joins the release 0.6', today, release06],
 ] as const)(
   '%s: each has the states of the other, and sees its death',
   { timeout: 120_000 },
@@ -183,6 +186,7 @@ test.for([
   ['0.3', release03],
   ['0.4', release04],
   ['0.5', release05],
+  ['0.6', release06],
 ] as const)(
   'three servers of %s are upgraded one after the other while states change, and no lamp is wrong for longer',
   async ([, release], t) => {
@@ -270,6 +274,7 @@ test.for(['0348c29', 'c085828'])(
 test.for([
   ['0.4', release04],
   ['0.5', release05],
+  ['0.6', release06],
 ] as const)(
   'the release %s and a server of today share texts, their deletion and their expiry, and keep them over the upgrade',
   async ([, release], t) => {
@@ -299,7 +304,7 @@ test.for([
   },
 )
 
-test.for(['0348c29', 'c085828', 'a9c76c5', '999e915'])(
+test.for(['0348c29', 'c085828', 'a9c76c5', '999e915', 'aa0db69'])(
   'a node of %s keeps no key that was withdrawn in a burst',
   async (revision) => {
     const earlier = (await import(

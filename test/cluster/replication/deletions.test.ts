@@ -224,7 +224,7 @@ test.for(['server3', entityIdOf(3)])(
   },
 )
 
-test.for(['0.3', '0.4', '0.5'] as const)(
+test.for(['0.3', '0.4', '0.5', '0.6'] as const)(
   'a node of %s shares values, deletions and expiries, and then rests',
   async (release) => {
     const [cluster, a, b, old] = await startThree({ channels: ['mwi'] })
