@@ -27,6 +27,8 @@ export interface Report {
   readonly link: LinkState
   /** Asterisk read the value from a storage that other servers change too. */
   readonly isShared?: boolean
+  /** Of a value that a poll has found: the wall time at which the key still had its old value. */
+  readonly notBeforeMs?: number | undefined
 }
 
 /** What a node knows of one key in its Asterisk. */
@@ -67,7 +69,9 @@ export function judge(
 /**
  * The time of a change for the cluster, or undefined for the present. Of a change that the node
  * missed, it knows only that it followed the entry that Asterisk had. So it replaces this entry,
- * and none that was written since.
+ * and none that was written since the node last read the key.
  */
-export const timeOf = ({ link }: Report, { time = 0 }: Known): number | undefined =>
-  link === 'in step' ? undefined : time + 1
+export const timeOf = (
+  { link, notBeforeMs = 0 }: Report,
+  { time = 0 }: Known,
+): number | undefined => (link === 'in step' ? undefined : Math.max(time + 1, notBeforeMs))

@@ -68,8 +68,10 @@ export interface SwitchesOptions {
 interface Task {
   readonly kind: SwitchKind
   readonly number: string
-  /** `in step` if a difference must have come about just now. */
+  /** `in step` if the lamp has announced a change. Any other change is discovered late. */
   readonly link: LinkState
+  /** A survey has found the difference, and no change in the cluster competes with it. */
+  readonly isSurveyed?: boolean
 }
 
 /**
@@ -91,6 +93,8 @@ export class Switches {
   readonly #kinds: readonly UserKind[]
   /** Whether the own lamp of a user's key is on. */
   readonly #lamps = new Map<string, boolean>()
+  /** The wall time at which each key was last read. */
+  readonly #readAtMs = new Map<string, number>()
   readonly #differences: Differences
   readonly #survey: Survey
   readonly #tasks = new Map<string, Task>()
@@ -209,9 +213,9 @@ export class Switches {
     if (this.#question !== undefined) this.#tasks.set(this.#question.key, this.#question.task)
     this.#endQuestion()
     this.#differences.endAll()
-    for (const [key, task] of this.#tasks) this.#tasks.set(key, { ...task, link: 'catching up' })
-    for (const key of [...this.#mirror.keys(), ...this.#cluster.keys()])
-      this.#compare(key, 'catching up')
+    for (const [key, task] of this.#tasks)
+      this.#tasks.set(key, { ...task, link: 'catching up', isSurveyed: false })
+    for (const key of [...this.#mirror.keys(), ...this.#cluster.keys()]) this.#compare(key)
     this.#askNext()
   }
 
@@ -236,9 +240,9 @@ export class Switches {
     const isUnused = held === undefined && !value && !this.#lamps.has(key)
     if (isUnused || this.#options.link.state !== 'in step') return
 
-    if (held === undefined) this.#compare(key, 'catching up')
-    else if (value !== held) this.#compare(key, 'in step')
-    else this.#clusterChanged(key)
+    if (held === undefined || value !== held) return this.#compare(key, { isSurveyed: true })
+    this.#readAtMs.set(key, this.#options.clock.wallMs())
+    this.#clusterChanged(key)
   }
 
   /**
@@ -261,8 +265,7 @@ export class Switches {
       // known.
       if (this.#isSettled && held && this.#cluster.timeOf(key) === undefined)
         this.#cluster.publish(key, held, { time: 0 })
-    } else if (wanted !== held || told.length > 0)
-      this.#compare(key, held === undefined ? 'catching up' : 'in step')
+    } else if (wanted !== held || told.length > 0) this.#compare(key)
     else this.#mirror.update(key, { time: this.#cluster.timeOf(key) })
   }
 
@@ -271,9 +274,10 @@ export class Switches {
     return kind && { kind, number: key.slice(switches[kind].key.length) }
   }
 
-  #compare(key: string, link: LinkState): void {
+  #compare(key: string, { isSurveyed = false } = {}): void {
     const found = this.#switchOf(key)
-    if (found !== undefined && !this.#tasks.has(key)) this.#add(key, { ...found, link })
+    if (found !== undefined && !this.#tasks.has(key))
+      this.#add(key, { ...found, link: 'catching up', isSurveyed })
   }
 
   #add(key: string, task: Task): void {
@@ -369,7 +373,11 @@ export class Switches {
     if (isSwitchValue(value)) {
       if (value !== this.#mirror.get(key).held) this.#differences.end(key)
       this.#compareLamp(question, value !== '')
-      this.#take(key, { value, first: value, link: task.link })
+      const notBeforeMs = task.isSurveyed === true ? this.#readAtMs.get(key) : undefined
+      this.#readAtMs.set(key, this.#options.clock.wallMs())
+      // The lamp can have announced the change while the message was on its way.
+      const link = this.#tasks.get(key)?.link === 'in step' ? 'in step' : task.link
+      this.#take(key, { value, first: value, link, notBeforeMs })
     } else
       this.#differs(
         question,
