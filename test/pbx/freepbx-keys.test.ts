@@ -16,6 +16,7 @@ const berlin: FreepbxOptions = {
   extensions: [100, 101, 102, 110, 120],
   phones: [100, 101, 102, 110, 120, 99_101, 5001, 5002],
   devices: { 101: [99_101, 5001, 5002] },
+  grouped: [110, 120],
   sister: '10.77.0.2',
   branch: '10.77.0.3',
   routes: { _2XX: [3], _3XX: [2] },
@@ -35,10 +36,29 @@ const paris: FreepbxOptions = {
 /** Its trunk 2 leads to the first server. Nothing answers at the end of its trunks 3 and 4. */
 const rome: FreepbxOptions = { extensions: [300, 301], phones: [300, 301], branch: '10.77.0.1' }
 
+/** The steps that Asterisk runs for a number. Each comes from the first extension that has it. */
+async function stepsOf(server: PbxServer, number: string): Promise<Map<number, string>> {
+  const listing = await server.run(`asterisk -rx "dialplan show ${number}@from-internal"`)
+  const steps = [...listing.matchAll(/ (\d+)\. (\w+\(.*\)) +\[/g)]
+  return new Map(steps.reverse().map(([, priority, step]) => [Number(priority), step!]))
+}
+
+/** The steps for each extension of the dialplan, and for a number that matches each pattern. */
+async function dialplanOf(server: PbxServer): Promise<Map<string, Map<number, string>>> {
+  const file = await server.run('cat /etc/asterisk/extensions_additional.conf')
+  const dialplan = new Map<string, Map<number, string>>()
+  for (const name of file.match(/(?<=^exten => _?)[^_,]+/gm)!) {
+    const number = name.replaceAll('X', '1').replace('.', '101')
+    dialplan.set(number, await stepsOf(server, number))
+  }
+  return dialplan
+}
+
 describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with FreePBX', () => {
   const life = fileLifetime()
   let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
   const phones = new Map<number, Phone>()
+  let dialplanBefore = new Map<string, Map<number, string>>()
   const phone = (number: number): Phone => phones.get(number)!
   const hangUp = (): Promise<void> => hangUpAll([a, b, c], [...phones.values()])
 
@@ -61,6 +81,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
       for (const number of options.phones!) phones.set(number, await Phone.plug(server, number))
     }
     await a.console('database put DEVICE 5002/type adhoc')
+    dialplanBefore = await dialplanOf(a)
     await Promise.all([a, b, c].map((server) => server.run('lampfield asterisk setup --yes')))
   })
   afterEach(hangUp)
@@ -116,6 +137,33 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     await until(() => !phone(callee).isRinging)
   })
 
+  test('a member of a ring group picks up its call with **600', async () => {
+    const call = phone(102).dial('600')
+    await until(() => phone(110).isRinging && phone(120).isRinging)
+
+    expect(await phone(100).dial('**600')).toBe(603)
+    expect(await phone(110).dial('**600')).toBe(200)
+    expect(await call).toBe(200)
+  })
+
+  test('the setup replaces no dialplan step but the hang-up after a failed Pickup()', async () => {
+    const replaced: string[] = []
+    for (const [number, steps] of await dialplanOf(a)) {
+      const before = dialplanBefore.get(number)!
+      for (const [priority, step] of steps) {
+        if (step === before.get(priority)) continue
+        const previous = before.get(priority - 1)?.split('(')[0]
+        replaced.push(`${number}: ${before.get(priority)} after ${previous}`)
+      }
+    }
+
+    expect(replaced).toEqual([
+      '**101: Hangup() after Pickup',
+      '**110: Hangup() after Pickup',
+      '**120: Hangup() after Pickup',
+    ])
+  })
+
   test('a pickup never reaches the carrier, although a call does', async () => {
     void phone(100).dial('110')
     await expect.poll(await phone(200).watch('110')).toBe('early')
@@ -156,6 +204,17 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     }
     await phone(200).transfer('119')
     await expect.poll(() => phone(49).calls, { timeout: 10_000 }).toContain('119')
+  })
+
+  test('a call that was picked up has the number of the extension, also after a transfer', async () => {
+    void phone(100).dial('101')
+    await expect.poll(await phone(200).watch('101')).toBe('early')
+    expect(await phone(200).dial('**101')).toBe(200)
+    expect.soft(phone(200).connectedNumber).toBe('101')
+
+    await phone(200).transfer('118')
+    await expect.poll(() => phone(49).calls).toContain('118')
+    expect(phone(49).callerId).toBe('101')
   })
 
   test('of two people who pick up one call across a slow link, one gets it', async () => {

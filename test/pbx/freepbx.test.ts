@@ -3,8 +3,9 @@
  * Config".
  */
 import { execFileSync } from 'node:child_process'
+import { join } from 'node:path'
 import { beforeAll, describe, expect, test } from 'vitest'
-import { buildDebianPackage } from '../bundle.ts'
+import { buildDebianPackage, bundleRevision } from '../bundle.ts'
 import { has } from '../machine.ts'
 import { pass, until } from '../wait.ts'
 import {
@@ -17,6 +18,8 @@ import {
 import { fileLifetime } from './lifetime.ts'
 import { notifyMailbox } from './plain.ts'
 import { startPbxServers, type PbxServer } from './server.ts'
+
+const root = join(import.meta.dirname, '../..')
 
 const berlin = { extensions: [100, 101, 300], route: '_2XX' }
 const paris = { extensions: [200, 201, 300], route: '_1XX' }
@@ -233,17 +236,27 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('after an upgrade, apt, the status and check say whether the setup must run again', async () => {
+  test('apt, asterisk status and check ask a server with the dialplan of 0.6.0 to run the setup again', async () => {
     const upgrade = (): Promise<string> =>
       a!.run(`DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${file} </dev/null`)
     expect(await upgrade()).not.toContain('run again')
-    // Version 0.3 wrote no pickup.
-    await a!.run("sed -i '/app-pickup/,/^$/d' /etc/asterisk/extensions_lampfield.conf")
+    const release060 = (await bundleRevision('aa0db69')).slice(root.length)
+    await a!.run(`node /srv${release060} asterisk setup --yes`)
     expect(await upgrade()).toContain('The setup must run again')
     for (const command of ['asterisk status', 'check'])
       expect(await a!.run(`lampfield ${command} || true`)).toContain('must run again')
     await a!.run('lampfield asterisk setup')
     expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
+  })
+
+  test('asterisk status asks for the setup when the members of ring groups have changed', async () => {
+    for (const grouped of [[100, 101], []]) {
+      await applyConfig(a!, { ...berlin, grouped })
+      expect(await a!.run('lampfield asterisk status || true')).toContain('must run again')
+
+      await a!.run('lampfield asterisk setup')
+      expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
+    }
   })
 
   test('after the restore of a backup, which lacks the files of the setup, Asterisk reads all lines of the administrator', async () => {

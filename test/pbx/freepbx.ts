@@ -25,7 +25,7 @@ export interface FreepbxOptions {
   readonly routes?: Readonly<Record<string, readonly number[]>>
   /** The trunk that a route has as its destination on congestion: `{ _2XX: 1 }`. */
   readonly congested?: Readonly<Record<string, number>>
-  /** The extensions that are in a ring group. */
+  /** The members of the ring group 600, whose option "Enable Call Pickup" is off. */
   readonly grouped?: readonly number[]
   /** The setting "Use bad-number Context". */
   readonly hasBadNumber?: boolean
@@ -112,11 +112,29 @@ const customFiles = [
  * A member of a ring group has an extension of its own for pickup, which also takes the calls of
  * the group.
  */
-const groupPickup = (
+const memberPickup = (
   extension: number,
 ): string => `exten => **${extension},1,Set(AMPUSER=\${CALLERID(num)})
  same => n,Set(PICKUP_EXTEN=\${AMPUSER})
  same => n,Pickup(${extension}&${extension}@PICKUPMARK&600@from-internal)
+ same => n,Hangup()
+`
+
+/** Only members may pick up the ring group. FreePBX checks that in 11 steps before `Pickup()`. */
+const groupPickup = (
+  members: readonly number[],
+): string => `exten => **600,1,Set(AMPUSER=\${CALLERID(num)})
+ same => n,Set(PICKUP_EXTEN=\${AMPUSER})
+ same => n,Set(MEMBERS=${members.join('-')})
+ same => n,Set(COUNT=\${FIELDQTY(MEMBERS,-)})
+ same => n,Set(INDEX=1)
+ same => n,While($[\${INDEX} <= \${COUNT}])
+ same => n,Set(MEMBER=\${CUT(MEMBERS,-,\${INDEX})})
+ same => n,GotoIf($["\${MEMBER}" = "\${AMPUSER}"]?pickup)
+ same => n,Set(INDEX=$[\${INDEX} + 1])
+ same => n,EndWhile()
+ same => n,Hangup()
+ same => n(pickup),Pickup(600@from-internal)
  same => n,Hangup()
 `
 
@@ -167,6 +185,7 @@ type=endpoint
 aors=${extension}
 context=from-internal
 mailboxes=${extension}@device
+send_pai=yes
 disallow=all
 allow=ulaw
 [${extension}]
@@ -236,6 +255,7 @@ OUT_4=IAX2/sister
 include => from-internal-additional-custom
 include => app-pickup
 include => app-dialvm
+include => ext-group
 include => ext-queues
 include => ext-meetme
 include => ext-local
@@ -250,7 +270,10 @@ exten => _**.,1,Set(AMPUSER=\${CALLERID(num)})
  same => n,Set(PICKUP_EXTEN=\${AMPUSER})
  same => n,Pickup(\${EXTEN:2}&\${EXTEN:2}@PICKUPMARK)
  same => n,Hangup()
-${grouped.map(groupPickup).join('')}
+${grouped.map(memberPickup).join('')}${grouped.length > 0 ? groupPickup(grouped) : ''}
+[ext-group]
+include => ext-group-custom
+${grouped.length > 0 ? `exten => 600,1,Dial(${grouped.map(dialString).join('&')},20)\n` : ''}
 [app-dialvm]
 include => app-dialvm-custom
 ${each((extension) => `exten => *98${extension},1,Answer()\n same => n,Wait(5)\n`)}

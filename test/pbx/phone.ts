@@ -21,6 +21,8 @@ const sdp = `v=0\r\no=- 1 1 IN IP4 ${host}\r\ns=-\r\nc=IN IP4 ${host}\r\nt=0 0\r
 const headerOf = (message: string, name: string): string =>
   new RegExp(`^${name}: *(.*)`, 'im').exec(message)?.[1] ?? ''
 
+const userOf = (address: string): string | undefined => /<sip:([^@]*)@/.exec(address)?.[1]
+
 export class Phone {
   readonly #number: number
   readonly #send: (message: string) => void
@@ -55,6 +57,17 @@ export class Phone {
   /** The dialled number of each call that came in. */
   get calls(): string[] {
     return [...this.#calls.values()]
+  }
+
+  /** The caller ID of the last call that came in. */
+  get callerId(): string | undefined {
+    const invite = this.#received.findLast((message) => message.startsWith('INVITE'))
+    return userOf(headerOf(invite ?? '', 'From'))
+  }
+
+  /** The number that its display shows for the other party of its last call. */
+  get connectedNumber(): string | undefined {
+    return userOf(headerOf(this.#answer, 'P-Asserted-Identity'))
   }
 
   /** Resolves with the final status, such as 200 when the call is answered. */

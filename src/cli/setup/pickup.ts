@@ -3,7 +3,7 @@
  * from-internal leads to such a server.
  */
 import { sectionsOfType, variableOf, variablesIn } from './asterisk-conf.ts'
-import { extensionsOf, featureOf } from './running.ts'
+import { extensionsOf, featureOf, type Extension } from './running.ts'
 import type { Site } from './site.ts'
 
 /**
@@ -14,17 +14,30 @@ const attemptS = 5
 
 /** Returns the dialplan, and notes if pickup cannot work. */
 export async function planPickup(site: Site, name: string): Promise<string> {
-  const [code, extension] = featureOf(await extensionsOf('app-pickup')) ?? []
-  const [last] =
-    [...(extension?.applications ?? [])].findLast(([, application]) => application === 'Pickup') ??
-    []
-  if (code === undefined || last === undefined) return ''
+  const extensions = await extensionsOf('app-pickup')
+  const [code, pattern] = featureOf(extensions) ?? []
+  const priority = pattern && hangupAfterPickup(pattern)
+  if (code === undefined || priority === undefined) return ''
 
   if (!hasInternalTrunk(site)) {
     const remedy = 'give the trunk between two servers the context from-internal on both'
     site.notes.push(`Pickup with ${code} reaches no other server: ${remedy}.`)
   }
-  return [entry(name, code, last + 1), search(name, code)].join('\n')
+
+  // The extension of a ring group itself has more steps, which check who may pick up.
+  const members = extensions
+    .filter((each) => each.name.startsWith(code) && /^\d+$/.test(each.name.slice(code.length)))
+    .filter((each) => hangupAfterPickup(each) === priority)
+    .map((each) => each.name)
+  return [entry(name, code, priority, members), search(name, code)].join('\n')
+}
+
+/** The priority of the step that hangs up after `Pickup()` has found no call. */
+function hangupAfterPickup({ applications }: Extension): number | undefined {
+  return [...applications.keys()].findLast(
+    (priority) =>
+      applications.get(priority) === 'Hangup' && applications.get(priority - 1) === 'Pickup',
+  )
 }
 
 /** The global OUT_3 is `IAX2/paris`, or `PJSIP` with `@paris` in OUT_3_SUFFIX. */
@@ -48,15 +61,19 @@ function hasInternalTrunk(site: Site): boolean {
 /**
  * Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own
  * server is the same as before.
+ *
+ * Asterisk looks up each step anew, through all included contexts. A pattern in an earlier context
+ * would take this step from every extension that it matches, so `members` get exact lines.
  */
-function entry(name: string, code: string, priority: number): string {
-  const step = `exten => _${code}X.,${priority},Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
+function entry(name: string, code: string, priority: number, members: readonly string[]): string {
+  const step = (extension: string): string =>
+    `exten => ${extension},${priority},Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
   const forAll = `; Picks up a call that rings on another server.
 [app-pickup]
-${step}
+${step(`_${code}X.`)}
 `
-  // An earlier context with a pattern of digits would take this step from other numbers.
-  if (/^\d+$/.test(code)) return forAll
+  // With a code of digits, the extension of a member can also be a number of another context.
+  if (members.length === 0 || /^\d+$/.test(code)) return forAll
 
   return `${forAll}
 ; A member of a ring group has an exact extension in app-pickup, which hides the pattern. This context is searched before.
@@ -64,7 +81,7 @@ ${step}
 include => ${name}-pickup-code
 
 [${name}-pickup-code]
-${step}
+${members.map(step).join('\n')}
 `
 }
 
@@ -74,7 +91,8 @@ ${step}
  *
  * The call goes on after the pickup, and can be transferred, so no variable may stay on its
  * channels. The extension holds the position instead: `101*3` is the attempt for 101 over trunk 3.
- * It also keeps `Pickup(101)` of a second person from taking the trunk's channel.
+ * It also keeps `Pickup(101)` of a second person from taking the trunk's channel. `Dial()` would make
+ * that extension the caller ID of the channel, so its option `o` sets the number.
  */
 function search(name: string, code: string): string {
   const number = '${CUT(EXTEN,*,1)}'
@@ -95,7 +113,7 @@ exten => is-phone,1,Set(LOCAL(device)=\${CUT(CHANNEL,-,1)})
  same => n,Return(\${DB_EXISTS(DEVICE/\${CUT(device,/,2)}/dial)})
 
 [${name}-pickup-trunks]
-exten => _X!,1,Dial(\${OUT_${trunk}}/${code}${number}\${OUT_${trunk}_SUFFIX},${attemptS},\${TRUNK_OPTIONS})
+exten => _X!,1,Dial(\${OUT_${trunk}}/${code}${number}\${OUT_${trunk}_SUFFIX},${attemptS},\${TRUNK_OPTIONS}o(${number}))
  same => n(next),Gosub(after,1(${trunk}))
  same => n,GotoIf($["\${GOSUB_RETVAL}" != ""]?${number}*\${GOSUB_RETVAL},1)
  same => n,Hangup()
