@@ -1,7 +1,7 @@
 /** How late lamps are while a large import shares a slow WAN link with them. */
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { has } from '../test/machine.ts'
+import { has } from '../test/support/machine.ts'
 import { Daemon } from './daemon.ts'
 import { withSites } from './lines.ts'
 import { writePhoneBook } from './phone-book.ts'

@@ -1,8 +1,8 @@
 /** A head office and a branch behind a WAN link, with the kernel's TCP. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Lan } from '../test/lan.ts'
-import { addRouter, Line, type LineOptions } from '../test/line.ts'
-import { has } from '../test/machine.ts'
+import { Lan } from '../test/support/lan.ts'
+import { addRouter, Line, type LineOptions } from '../test/support/wan-link.ts'
+import { has } from '../test/support/machine.ts'
 import { Cluster } from './cluster.ts'
 import { NamespaceHost } from './host.ts'
 import type { Bench, Suite } from './suite.ts'

@@ -1,0 +1,184 @@
+/**
+ * What administrators promise the users of their phones, on three real Asterisk servers.
+ *
+ * What a server shows for a device, and whether its queue rings a member with this state:
+ *
+ * | its own state | another server reports | Asterisk shows | the queue rings |
+ * | ------------- | ---------------------- | -------------- | --------------- |
+ * | none          | NOT_INUSE              | NOT_INUSE      | yes             |
+ * | none          | INUSE                  | INUSE          | no              |
+ * | none          | INVALID                | INVALID        | no              |
+ * | none          | nothing any more       | UNKNOWN        | yes             |
+ * | NOT_INUSE     | INUSE                  | INUSE          | no              |
+ * | NOT_INUSE     | INVALID, or nothing    | NOT_INUSE      | yes             |
+ */
+import { beforeAll, describe, expect, test } from 'vitest'
+import { has } from '../../support/machine.ts'
+import { pass, until } from '../../support/wait.ts'
+import { fileLifetime } from '../../support/pbx/lifetime.ts'
+import { notifyMailbox, plain } from '../../support/pbx/plain.ts'
+import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
+
+describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', () => {
+  const life = fileLifetime()
+  let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
+
+  const shows = async (device: string, state: string, servers = [a, b, c]): Promise<boolean> =>
+    (await Promise.all(servers.map((server) => server.device(device)))).every(
+      (each) => each === state,
+    )
+  const show = (device: string, state: string, servers?: PbxServer[]): Promise<void> =>
+    until(() => shows(device, state, servers))
+  const agree = (): Promise<void> =>
+    until(async () => (await a.run('lampfield check --others 2 || true')).includes('all agree'))
+
+  /** The agents that a call to a queue of a server rings. */
+  const ringing = async ({ manager }: PbxServer, queue: string): Promise<string[]> => {
+    const from = manager.events.length
+    const called = (): string[] =>
+      manager.events
+        .slice(from)
+        .flatMap((event) => (event['Event'] === 'AgentCalled' ? [event['MemberName']!] : []))
+    await manager.action('Originate', {
+      Channel: 'Local/caller@callers',
+      Application: 'Queue',
+      Data: queue,
+      Async: 'true',
+    })
+    await until(() => called().length > 0)
+    await pass(500)
+    await manager.command('channel request hangup all')
+    return called().sort()
+  }
+
+  beforeAll(async () => {
+    ;[a, b, c] = (await startPbxServers(life, [plain, plain, plain])) as [
+      PbxServer,
+      PbxServer,
+      PbxServer,
+    ]
+    for (const server of [a, b, c])
+      expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
+    await agree()
+  })
+
+  test('a lamp is right on all servers, whichever sets it', async () => {
+    await a.console('devstate change Custom:lamp INUSE')
+    await show('Custom:lamp', 'INUSE')
+    await b.console('devstate change Custom:lamp RINGING')
+    await show('Custom:lamp', 'RINGINUSE')
+    expect(
+      await c.manager.action('ExtensionState', { Exten: 'lamp', Context: 'default' }),
+    ).toMatchObject({ StatusText: 'InUse&Ringing' })
+  })
+
+  test('a queue leaves an agent alone who talks on another server, and rings her when that server is gone', async () => {
+    await b.console('devstate change Custom:ann NOT_INUSE')
+    await show('Custom:ann', 'NOT_INUSE')
+    expect(await ringing(a, 'first')).toEqual(['Ann', 'Bob'])
+    await b.console('devstate change Custom:ann INUSE')
+    await show('Custom:ann', 'INUSE')
+    expect(await ringing(a, 'second')).toEqual(['Bob'])
+    await b.run('systemctl stop lampfield')
+    await show('Custom:ann', 'UNKNOWN', [a, c])
+    expect(await ringing(a, 'third')).toEqual(['Ann', 'Bob'])
+    await b.run('systemctl start lampfield')
+    await show('Custom:ann', 'INUSE')
+  })
+
+  test('what a program sets is on the phones of its own server too, also over a state of Asterisk', async () => {
+    await c.run('lampfield set Custom:door INUSE')
+    await show('Custom:door', 'INUSE')
+    await c.run('lampfield unset Custom:door')
+    await show('Custom:door', 'UNKNOWN')
+    await a.console('devstate change Custom:gate INUSE')
+    await show('Custom:gate', 'INUSE')
+    await a.run('lampfield set Custom:gate RINGING')
+    await show('Custom:gate', 'RINGING')
+    await a.console('devstate change Custom:gate NOT_INUSE')
+    await show('Custom:gate', 'NOT_INUSE')
+  })
+
+  test('a message lights the lamp of its mailbox on all servers, and a program can switch it off', async () => {
+    await a.run(notifyMailbox(1, 0))
+    await show('MWI:100@default', 'INUSE')
+    expect(await c.run('lampfield mwi get 100@default')).toContain('1')
+    await c.run('lampfield mwi set 100@default 0 0')
+    await show('MWI:100@default', 'NOT_INUSE')
+  })
+
+  test('an Asterisk that ignores everything for some seconds keeps its lamps, and one that ends loses them', async () => {
+    await a.console('devstate change Custom:busy INUSE')
+    await show('Custom:busy', 'INUSE')
+    const changes = await b.manager.watch('Custom:busy', 'INUSE')
+    await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
+    await pass(6000)
+    await a.run('kill -CONT $(cat /run/asterisk/asterisk.pid)')
+    await pass(1000)
+    expect(changes()).toEqual([])
+    await a.killAsterisk()
+    await show('Custom:busy', 'UNKNOWN', [b, c])
+    await a.startAsterisk()
+    await show('Custom:busy', 'INUSE')
+    await show('Custom:lamp', 'RINGINUSE')
+  })
+
+  test('a planned restart changes no lamp, however slow the machine is', async (t) => {
+    await a.run(`sed -i '1a [ "$1" = start ] && sleep 6' /usr/local/bin/lampfield`)
+    t.onTestFinished(async () => void (await a.run('sed -i 2d /usr/local/bin/lampfield')))
+    const restart = async (): Promise<void> => {
+      const startMs = performance.now()
+      await a.run('systemctl restart lampfield')
+      await agree()
+      // Longer than the others wait for a fast machine.
+      expect(performance.now() - startMs).toBeGreaterThan(6000)
+    }
+    await a.console('devstate change Custom:restart INUSE')
+    // The first restart shows how long it takes.
+    await restart()
+    await show('Custom:restart', 'INUSE')
+    const changes = await Promise.all(
+      [a, b, c].map(({ manager }) => manager.watch('Custom:restart', 'INUSE')),
+    )
+    await restart()
+    // After 5 s a node withdraws from its Asterisk what it has not heard again.
+    await pass(6000)
+    expect(changes.map((each) => each())).toEqual([[], [], []])
+  })
+
+  test('the endpoint of the node is no lamp, in contrast to all others', async () => {
+    // Asterisk reports its endpoints when it starts.
+    await b.killAsterisk()
+    await b.startAsterisk()
+    await until(async () => (await b.run('lampfield devices')).includes('PJSIP/amail'))
+    await pass(1000)
+    expect(await b.run('lampfield devices')).not.toContain('PJSIP/lampfield')
+  })
+
+  test('without an entity ID Asterisk refuses, and the node names the remedy', async () => {
+    await c.run(
+      "sed -i 's/^.options..*/&\\nentityid = 00:00:00:00:00:00/' /etc/asterisk/asterisk.conf",
+    )
+    await c.killAsterisk()
+    await c.startAsterisk()
+    await until(async () =>
+      (await c.run('lampfield asterisk status || true')).includes('entityid ='),
+    )
+  })
+
+  test('--undo withdraws the mailboxes of this server, and leaves those of a voicemail server that is dead', async () => {
+    const messages = (mailbox: number): Promise<string> =>
+      c.run(`lampfield mwi get ${mailbox} || true`)
+    await a.run(notifyMailbox(2, 0))
+    await b.run('lampfield mwi set 300 1 0')
+    await until(
+      async () =>
+        (await messages(100)).includes('2 new') && (await messages(300)).includes('1 new'),
+    )
+    await a.run('kill -9 $(cat /run/lampfield.pid)')
+    await until(async () => (await b.run('lampfield members')).includes('dead'))
+    expect(await b.run('lampfield asterisk setup --undo')).toContain('not connected any more')
+    await until(async () => !(await messages(300)).includes('new'))
+    expect(await messages(100)).toContain('2 new')
+  })
+})

@@ -1,0 +1,207 @@
+/** The lines of dialplan that the manual gives for plain Asterisk, judged by what phones get. */
+import { afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { has } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
+import { during, until } from '../../support/wait.ts'
+import { fileLifetime } from '../../support/pbx/lifetime.ts'
+import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
+import { notifyMailbox, plain } from '../../support/pbx/plain.ts'
+import { startPbxServers, type Kind, type PbxServer } from '../../support/pbx/server.ts'
+
+/** The name of the second server. */
+const second = 'pbx-2.example.com'
+
+const dialplan = [
+  example('asterisk.md', 'OTHER_SERVERS').replace(
+    '(done),',
+    '(done),UserEvent(Voicemail)\n same => n,',
+  ),
+  example('asterisk.md', 'MWI:'),
+  example('asterisk.md', 'PickupChan'),
+  example('asterisk.md', '[agents]'),
+  '[users]\nexten => 400,1,Queue(support)\n',
+].join('')
+
+const endpoint = (name: string | number, context: string, contact = ''): string =>
+  `[${name}]\ntype=endpoint\ncontext=${context}\naors=${name}\nallow=ulaw\ndirect_media=no\n[${name}]\ntype=aor\n${contact && `contact=${contact}`}\n`
+/** The other server, as each of them knows it. */
+const trunk = (name: string, host: string): string =>
+  `${endpoint(name, 'from-servers', `sip:${host}`)}[${name}]\ntype=identify\nendpoint=${name}\nmatch=${host}\n`
+
+/**
+ * Phones can register at any server. The agent 102 and the web phone 99101 belong to the second one
+ * alone.
+ */
+const site = (
+  registered: readonly number[],
+  others: readonly number[],
+  trunks: string,
+  queues: string,
+): Kind => ({
+  ...plain,
+  files: {
+    'pjsip.conf': [
+      plain.files['pjsip.conf'],
+      ...registered.map((number) => endpoint(number, 'users', contactOf(number))),
+      ...others.map((number) => endpoint(number, 'users')),
+      trunks,
+    ].join(''),
+    'extensions.conf': dialplan.replace('pbx2', second),
+    'queues.conf': queues.replace('pbx2', second),
+  },
+})
+
+describe.runIf(has('root', 'ip', 'mmdebstrap'))(
+  'two servers with the dialplan of the manual',
+  () => {
+    const life = fileLifetime()
+    let [a, b] = [] as unknown as [PbxServer, PbxServer]
+    /** Only the first is at the first server. */
+    let [caller, callee, agent, colleague] = [] as unknown as [Phone, Phone, Phone, Phone]
+
+    const hangUp = (): Promise<void> => hangUpAll([a, b], [caller, callee, agent, colleague])
+    const where = (phone: number): Promise<string> =>
+      a.manager.get(`CURL(http://127.0.0.1:8090/where/PJSIP/${phone})`)
+    const isConnected = (): Promise<void> => until(async () => (await where(101)) === second)
+    const rings = async (from: Phone, number: string, phone: Phone): Promise<void> => {
+      void from.dial(number)
+      await until(() => phone.isRinging, 20_000)
+      await hangUp()
+    }
+
+    beforeAll(async () => {
+      ;[a, b] = (await startPbxServers(life, [
+        site([100], [101, 104], trunk(second, '10.77.0.2'), example('asterisk.md', 'member =>')),
+        site(
+          [101, 102, 103, 99_101],
+          [100, 104],
+          trunk('pbx1', '10.77.0.1'),
+          '[support]\nmember => PJSIP/102\n',
+        ),
+      ])) as [PbxServer, PbxServer]
+      for (const server of [a, b])
+        await server.write('/etc/lampfield/lampfield.conf', '[general]\nhttp = 127.0.0.1:8090\n')
+      await b.run(`hostname ${second}`)
+      await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+      ;[caller, callee, agent, colleague] = await Promise.all([
+        Phone.plug(a, 100),
+        Phone.plug(b, 101),
+        Phone.plug(b, 102),
+        Phone.plug(b, 103),
+      ])
+      await isConnected()
+    })
+    afterEach(hangUp)
+
+    test('a call reaches a phone that is registered on the other server, and voicemail when no server has it', async () => {
+      const reachedVoicemail = (): boolean =>
+        a.manager.events.some((event) => event['UserEvent'] === 'Voicemail')
+      await rings(caller, '101', callee)
+      expect(reachedVoicemail()).toBe(false)
+      expect(await where(104)).toBe('none')
+      await caller.dial('104')
+      await until(reachedVoicemail)
+    })
+
+    test('keys show the web phone and the mailbox of a user of the other server', async () => {
+      const [phone, mailbox] = [await caller.watch('101'), await colleague.watch('*98100')]
+      await Phone.plug(b, 99_101)
+      await b.manager.action('Originate', {
+        Channel: 'PJSIP/99101',
+        Application: 'Wait',
+        Async: 'true',
+      })
+      await expect.poll(phone).toBe('early')
+      await expect.poll(mailbox).toBe('terminated')
+      await a.run(notifyMailbox(1, 0))
+      await expect.poll(mailbox).toBe('confirmed')
+    })
+
+    test('**101 answers the call that rings on the other server, and is declined when none does', async () => {
+      const lamp = await caller.watch('101')
+      await expect.poll(lamp).toBe('terminated')
+      expect(await caller.dial('**101')).toBe(603)
+      const call = colleague.dial('101')
+      await expect.poll(lamp).toBe('early')
+      expect([await caller.dial('**101'), await call]).toEqual([200, 200])
+      await until(() => !callee.isRinging)
+    })
+
+    test('a queue does not ring an agent of the other server who pauses or is called', async () => {
+      const shows = (state: RegExp): Promise<void> =>
+        until(async () => state.test(await a.console('queue show support')))
+      await b.console('queue pause member PJSIP/102 queue support')
+      await shows(/In use/)
+      void caller.dial('400')
+      await during(1000, () => !agent.isRinging)
+      await b.console('queue unpause member PJSIP/102 queue support')
+      await until(() => agent.isRinging)
+      // States arrive in order, but can be late. Each one is awaited, so that the next wait does
+      // not take it for its own.
+      await shows(/Ringing/)
+      await hangUp()
+      await shows(/Not in use/)
+
+      await b.manager.action('Originate', {
+        Channel: 'PJSIP/102',
+        Application: 'Wait',
+        Async: 'true',
+      })
+      await shows(/Ringing/)
+      await until(() => agent.isRinging)
+      const { length } = agent.calls
+      void caller.dial('400')
+      await during(1000, () => agent.calls.length === length)
+    })
+
+    test('calls and queues reach the other server while either node is down or hangs, and its phones are unavailable', async () => {
+      // Only the other server has these phones.
+      const hint = async (): Promise<unknown> =>
+        (await a.manager.action('ExtensionState', { Exten: '103', Context: 'users' }))['StatusText']
+      await caller.watch('103')
+      await expect.poll(hint).toBe('Idle')
+      for (const server of [a, b]) {
+        await server.run('systemctl stop')
+        await until(async () => (await a.device('PJSIP/102')) === 'INVALID')
+        await expect.poll(hint).toBe('Unavailable')
+        await rings(caller, '101', callee)
+        await rings(caller, '400', agent)
+        await server.run('systemctl start')
+        await isConnected()
+      }
+      await a.run('kill -STOP $(cat /run/lampfield.pid)')
+      await rings(caller, '101', callee)
+      await a.run('kill -CONT $(cat /run/lampfield.pid)')
+      await isConnected()
+    })
+
+    test('a call arrives with a wrong token, and with the right one the node names the server', async () => {
+      const token = 'Xq3+/c29tZSB0b2tlbiBpbiBiYXNlNjQ='
+      const setGlobal = (Variable: string, Value: string): Promise<unknown> =>
+        a.manager.action('Setvar', { Variable, Value })
+      await a.run(
+        `cd /etc/lampfield; echo '${token}' >token; chmod 600 token; sed -i '/^http =/a http_token_file = token' lampfield.conf`,
+      )
+      await a.run('kill -HUP $(cat /run/lampfield.pid)')
+      await until(async () => (await where(101)) !== second)
+      await rings(caller, '101', callee)
+      await setGlobal('LAMPFIELD_TOKEN', token)
+      await setGlobal('OTHER_SERVERS', 'pbx3')
+      await rings(caller, '101', callee)
+    })
+
+    test('--undo names a member that only Lampfield keeps valid', async () => {
+      await a.console(
+        'queue add member PJSIP/103@pbx2 to support penalty 0 as Bob state_interface PJSIP/103',
+      )
+      await a.console('queue add member PJSIP/100 to support')
+      await until(async () => (await a.device('PJSIP/103')) === 'NOT_INUSE')
+      const notes = (await a.run('lampfield asterisk setup --undo')).match(/^note: .*/gm)
+      expect(notes).toEqual([
+        expect.stringContaining(
+          'In the queue support, the member Bob (PJSIP/103@pbx2 from PJSIP/103) will be invalid',
+        ),
+      ])
+    })
+  },
+)

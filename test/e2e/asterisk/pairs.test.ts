@@ -1,0 +1,387 @@
+/** Two servers that stand in for each other, with real Asterisks. */
+import { beforeAll, describe, expect, test } from 'vitest'
+import { bundleRevision } from '../../support/bundle.ts'
+import { has } from '../../support/machine.ts'
+import { example, root } from '../../support/manual-pages.ts'
+import { pass, until } from '../../support/wait.ts'
+import { freepbx } from '../../support/pbx/freepbx.ts'
+import { fileLifetime } from '../../support/pbx/lifetime.ts'
+import { hangUpAll, Phone } from '../../support/pbx/phone.ts'
+import { plain } from '../../support/pbx/plain.ts'
+import { startPbxServers, type Kind, type PbxServer } from '../../support/pbx/server.ts'
+
+const canRun = has('root', 'ip', 'mmdebstrap')
+
+const inStep = (server: PbxServer): Promise<void> =>
+  until(async () =>
+    (await server.run('lampfield asterisk status || true')).includes('link: in step'),
+  )
+
+describe.runIf(canRun)('a standby pair with one entity ID and a floating address', () => {
+  const life = fileLifetime()
+  const floating = '10.77.0.100'
+  const twin: Kind = {
+    ...plain,
+    files: {
+      ...plain.files,
+      'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = ${floating}\n`,
+    },
+  }
+  let [a, b, other] = [] as unknown as [PbxServer, PbxServer, PbxServer]
+
+  const shows = (state: string, limitMs?: number): Promise<void> =>
+    until(async () => (await other.device('Custom:phone')) === state, limitMs)
+  const takeOver = async (server: PbxServer): Promise<void> => {
+    await server.run(`ip address add ${floating}/24 dev eth0`)
+    await server.startAsterisk()
+  }
+  const crash = async (server: PbxServer): Promise<void> => {
+    await server.killAsterisk()
+    await server.run(`ip address del ${floating}/24 dev eth0`)
+  }
+
+  beforeAll(async () => {
+    ;[a, b, other] = (await startPbxServers(life, [twin, twin, plain], undefined, false)) as [
+      PbxServer,
+      PbxServer,
+      PbxServer,
+    ]
+    await other.startAsterisk()
+    await other.run('lampfield asterisk setup --yes')
+    for (const server of [a, b]) {
+      await server.run(
+        "sed -i 's/^.options..*/&\\nentityid = 02:00:00:00:00:aa/' /etc/asterisk/asterisk.conf",
+      )
+      await takeOver(server)
+      await server.run('lampfield asterisk setup --yes')
+      await crash(server)
+    }
+  })
+
+  test('the node whose Asterisk runs counts, also if the other one started later, and this is no alarm', async () => {
+    await takeOver(a)
+    await a.console('devstate change Custom:phone INUSE')
+    await shows('INUSE')
+    const changes = await other.manager.watch('Custom:phone', 'INUSE')
+    await b.run('systemctl restart lampfield')
+    for (const server of [other, a, b])
+      await until(async () =>
+        (await server.run('lampfield check --others 2 || true')).includes('all agree'),
+      )
+    await pass(4000)
+    expect(changes()).toEqual([])
+    expect(await b.run('lampfield asterisk status')).toContain('standby: true')
+    expect(await other.run('lampfield check')).not.toContain('alarm')
+  })
+
+  test('the lamps of a crashed Asterisk go out although the standby has its address, and its node does not count', async () => {
+    await a.console('devstate change Custom:phone INUSE')
+    await shows('INUSE')
+    await crash(a)
+    // Another program has the port there, and the node there learns nothing of it.
+    await b.run(`ip address add ${floating}/24 dev eth0`)
+    const listener = b.spawn([
+      'node',
+      '-e',
+      `require('dgram').createSocket('udp4').bind(5060, '${floating}'); process.stdin.on('end', process.exit).resume()`,
+    ])
+    // An Asterisk that hangs keeps its lamps for 30 s.
+    await shows('UNKNOWN', 20_000).finally(() => listener.stdin!.end())
+    await until(() => listener.exitCode !== null)
+    await b.startAsterisk()
+    await b.console('devstate change Custom:phone RINGING')
+    await shows('RINGING')
+    await crash(b)
+    await takeOver(a)
+    await a.console('devstate change Custom:phone BUSY')
+    await shows('BUSY')
+  })
+})
+
+describe.runIf(canRun)('two servers with FreePBX and the same users', () => {
+  const life = fileLifetime()
+  /** The feature codes of FreePBX, and a number that follows them as its extensions do. */
+  const features = `[from-internal-custom]
+exten => *78,1,Set(DB(DND/\${CALLERID(num)})=YES)
+ same => n,Set(DEVICE_STATE(Custom:DND\${CALLERID(num)})=BUSY)
+ same => n,Gosub(phones,s,1(DND,BUSY))
+exten => *79,1,Set(old=\${DB_DELETE(DND/\${CALLERID(num)})})
+ same => n,Set(DEVICE_STATE(Custom:DND\${CALLERID(num)})=UNAVAILABLE)
+ same => n,Gosub(phones,s,1(DND,UNAVAILABLE))
+exten => _*72.,1,Set(DB(CF/\${CALLERID(num)})=\${EXTEN:3})
+ same => n,Set(DEVICE_STATE(Custom:CF\${CALLERID(num)})=BUSY)
+exten => *73,1,Set(old=\${DB_DELETE(CF/\${CALLERID(num)})})
+ same => n,Set(DEVICE_STATE(Custom:CF\${CALLERID(num)})=NOT_INUSE)
+exten => 104,1,ExecIf(\${DB_EXISTS(DND/104)}?Busy())
+ same => n,Dial(PJSIP/\${IF(\${DB_EXISTS(CF/104)}?\${DB(CF/104)}:104)},20)
+[phones]
+exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
+ same => n(next),Set(DEVICE_STATE(Custom:DEV\${ARG1}\${SHIFT(phones,&)})=\${ARG2})
+ same => n,GotoIf($["\${phones}" != ""]?next)
+ same => n,Return()
+[from-internal-custom]
+`
+  const numbers = [100, 101, 102, 104]
+  const kindWith = (sister: string): Kind => {
+    const kind = freepbx({ extensions: numbers, phones: numbers, sister, grouped: [104] })
+    return { ...kind, files: { ...kind.files, 'extensions_custom.conf': features } }
+  }
+  let [a, b] = [] as unknown as [PbxServer, PbxServer]
+  let before = ''
+  const phones = new Map<PbxServer, Phone[]>()
+  const phone = (server: PbxServer, number: number): Phone =>
+    phones.get(server)![numbers.indexOf(number)]!
+  const filesOf = (server: PbxServer): Promise<string> =>
+    server.run('cd /etc && find asterisk lampfield -type f | sort | xargs md5sum')
+
+  /** What a call to 104 does on a server: the number that rings, or the status for the caller. */
+  async function call(server: PbxServer): Promise<number> {
+    let status: number | undefined
+    const ringing = (): number | undefined =>
+      numbers.find((number) => phone(server, number).isRinging)
+    const dialled = phone(server, 100)
+      .dial('104')
+      .then((final) => (status = final))
+    await until(() => (ringing() ?? status) !== undefined)
+    const result = ringing() ?? status!
+    await hangUpAll([server], phones.get(server)!)
+    await dialled
+    return result
+  }
+  const leadsTo = async (result: number, servers = [a, b]): Promise<void> => {
+    for (const server of servers)
+      await expect.poll(() => call(server), { interval: 200 }).toBe(result)
+  }
+  const lamps = async (device: string, state: string): Promise<void> => {
+    for (const server of [a, b]) await expect.poll(() => server.device(device)).toBe(state)
+  }
+  const switchOff = async (server: PbxServer): Promise<void> => {
+    await server.run('kill -9 $(cat /run/lampfield.pid)')
+    await server.killAsterisk()
+  }
+  const boot = async (server: PbxServer): Promise<void> => {
+    await server.run('systemctl start lampfield')
+    await server.startAsterisk()
+    await inStep(server)
+  }
+
+  beforeAll(async () => {
+    ;[a, b] = (await startPbxServers(life, [kindWith('10.77.0.2'), kindWith('10.77.0.1')])) as [
+      PbxServer,
+      PbxServer,
+    ]
+    for (const server of [a, b]) {
+      await server.write('/etc/lampfield/lampfield.conf', example('pairs.md', 'follow = '))
+      for (const number of numbers) {
+        await server.console(
+          `database put AMPUSER ${number}/device ${number === 104 ? '104&5104' : number}`,
+        )
+        await server.console(`database put DEVICE ${number}/dial PJSIP/${number}`)
+      }
+      phones.set(server, await Promise.all(numbers.map((number) => Phone.plug(server, number))))
+    }
+  })
+
+  test('forwardings need a cluster key, and get a password that other users cannot read', async () => {
+    await expect(a.run('lampfield asterisk setup --yes')).rejects.toMatchObject({
+      stderr: expect.stringContaining('needs a cluster key'),
+    })
+    await a.run('lampfield keygen /etc/lampfield/cluster.key')
+    await b.write('/etc/lampfield/cluster.key', await a.run('cat /etc/lampfield/cluster.key'))
+    for (const server of [a, b])
+      await server.run(
+        "cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf",
+      )
+    before = await filesOf(a)
+    // The second server begins with release 0.4.1.
+    await b.run('cp /usr/local/bin/lampfield /var/tmp/')
+    await b.write(
+      '/usr/local/bin/lampfield',
+      `#!/bin/sh\nexec node /srv${(await bundleRevision('a9c76c5')).slice(root.length)} "$@"\n`,
+    )
+    await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+    expect(await a.run('stat -c %a /etc/lampfield/asterisk.password')).toBe('600')
+    expect(await a.run('lampfield settings')).not.toContain(
+      await a.run('cat /etc/lampfield/asterisk.password'),
+    )
+    expect(await a.run('lampfield asterisk status')).not.toContain('problem')
+  })
+
+  test('a server that release 0.4.1 has set up goes on working after the upgrade, before and after a new setup', async () => {
+    const includes = (): Promise<string> =>
+      b.run('grep -h _lampfield /etc/asterisk/*_custom.conf | cut -d" " -f1 | uniq')
+    const follows = async (): Promise<void> => {
+      await phone(a, 104).dial('*72101')
+      await leadsTo(101)
+      await phone(b, 104).dial('*73')
+      await leadsTo(104)
+    }
+    await follows()
+    await b.run('cp /var/tmp/lampfield /usr/local/bin/; systemctl restart lampfield')
+    await expect
+      .poll(() => b.run('lampfield check || true'))
+      .toMatch(/note: "lampfield asterisk setup" must run again.*\nall agree$/)
+    await follows()
+    expect(await includes()).toBe('#include')
+    await b.run('lampfield asterisk setup --yes')
+    expect(await includes()).toBe('#tryinclude')
+    expect(await b.run('lampfield asterisk status')).not.toContain('problem')
+    await follows()
+  })
+
+  test('check and the status ask a server with the dialplan of 0.5.0 to run the setup again', async () => {
+    await b.run(
+      `node /srv${(await bundleRevision('999e915')).slice(root.length)} asterisk setup --yes`,
+    )
+    for (const command of ['check', 'asterisk status'])
+      expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
+    await b.run('lampfield asterisk setup --yes')
+    expect(await b.run('lampfield asterisk status')).not.toContain('problem')
+  })
+
+  test('do not disturb that is set on one server is cleared on the other, also on the keys of a second phone', async () => {
+    await leadsTo(104)
+    await phone(a, 104).dial('*78')
+    await leadsTo(486)
+    for (const lamp of ['DND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'BUSY')
+    await phone(b, 104).dial('*79')
+    await leadsTo(104)
+    for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104'])
+      await lamps(`Custom:${lamp}`, 'UNAVAILABLE')
+  })
+
+  test('the user panel sets the lamp of a forwarding before its key', async () => {
+    for (const [lamp, command, result] of [
+      ['BUSY', 'put CF 104 101', 101],
+      ['NOT_INUSE', 'del CF 104', 104],
+    ] as const) {
+      await a.console(`devstate change Custom:CF104 ${lamp}`)
+      await pass(200)
+      await a.console(`database ${command}`)
+      await leadsTo(result)
+    }
+  })
+
+  test('the lamp of a deleted extension goes out, and check takes the users of a pair for no mistake', async () => {
+    await a.console('devstate change Custom:DND103 BUSY')
+    await lamps('Custom:DND103', 'UNAVAILABLE')
+    await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
+  })
+
+  test('a forwarding is set on one server and cleared on the other, with a reboot of either in between', async () => {
+    await phone(a, 104).dial('*72101')
+    await leadsTo(101)
+    await switchOff(b)
+    await phone(a, 104).dial('*72102')
+    await boot(b)
+    await leadsTo(102)
+    await lamps('Custom:CF104', 'BUSY')
+    await switchOff(a)
+    await phone(b, 104).dial('*73')
+    await leadsTo(104, [b])
+    await boot(a)
+    await leadsTo(104)
+    await lamps('Custom:CF104', 'NOT_INUSE')
+    expect(await a.run('lampfield explain CF/104')).toContain('pbx2 set it last')
+  })
+
+  test('** answers a call that rings for the same user on the other server, and does not go round', async () => {
+    const dialled = phone(a, 100).dial('101')
+    await lamps('PJSIP/101', 'RINGING')
+    expect([await phone(b, 102).dial('**101'), await dialled]).toEqual([200, 200])
+    await hangUpAll([a, b], phones.get(a)!)
+    await a.run('lampfield set PJSIP/99102 RINGING')
+    await lamps('PJSIP/99102', 'RINGING')
+    const from = b.manager.events.length
+    expect(await phone(b, 100).dial('**102')).toBeGreaterThan(400)
+    // The phone, and one call over each of the two trunks.
+    expect(
+      b.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel'),
+    ).toHaveLength(3)
+  })
+
+  test('** answers a call of the other server for a member of a ring group', async () => {
+    await hangUpAll([a, b], phones.get(b)!)
+    const dialled = phone(a, 100).dial('104')
+    await lamps('PJSIP/104', 'RINGING')
+    expect(await phone(b, 102).dial('**104')).toBe(200)
+    expect(await dialled).toBe(200)
+    await hangUpAll([a, b], phones.get(a)!)
+  })
+
+  test('check offers no command against the states of a user who is registered only at the other server', async () => {
+    await b.run('lampfield set PJSIP/107 NOT_INUSE; lampfield mwi set 107@default 0')
+    await a.run('lampfield set Custom:DEVDND107 BUSY; lampfield mwi set 107@default 1')
+    await lamps('PJSIP/107', 'NOT_INUSE')
+    expect(await a.run('lampfield check || true')).not.toContain('run there')
+  })
+
+  test('an idle node with 40 users causes no warning in Asterisk, and few lines in its logs', async () => {
+    for (let user = 400; user < 440; user++)
+      await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
+    await a.console('logger add channel idle.log warning,error,verbose(3)')
+    await a.console('logger add channel idle-security.log security')
+    await a.console('core set verbose 3')
+    await pass(5000)
+    const logs = '/var/log/asterisk/idle.log /var/log/asterisk/idle-security.log'
+    await a.run(`truncate -s 0 ${logs}`)
+    await pass(30_000)
+
+    const [log = '', security = ''] = await Promise.all(
+      logs.split(' ').map((file) => a.run(`cat ${file}`)),
+    )
+    const megabytesADay = (text: string): number => (text.length * 2880) / 1e6
+    process.stderr.write(
+      `MB a day: ${megabytesADay(log)} at verbose 3, ${megabytesADay(security)} of security\n`,
+    )
+    expect(log).not.toMatch(/WARNING|ERROR/)
+    expect(megabytesADay(log)).toBeGreaterThan(0)
+    expect(megabytesADay(log)).toBeLessThan(19)
+    // One read every 10 s and a probe each minute, each with its challenge.
+    expect(security.split('\n').length).toBeLessThanOrEqual(11)
+
+    // The reads still notice a key that changes without its lamp.
+    await a.console('database put DND 439 YES')
+    await expect.poll(() => b.console('database show DND')).toContain('/DND/439')
+  })
+
+  test('neither a command nor a message without the password sets a forwarding', async () => {
+    await expect(a.run('lampfield db put CF 104 101')).rejects.toMatchObject({
+      stderr: expect.stringContaining('set them in Asterisk'),
+    })
+    const head = [
+      'MESSAGE sip:forwarding@127.0.0.1 SIP/2.0',
+      'Via: SIP/2.0/UDP 127.0.0.70;rport;branch=z9hG4bK1',
+      'From: <sip:lampfield@127.0.0.70>;tag=1',
+    ]
+    const rest = [
+      'To: <sip:forwarding@127.0.0.1>',
+      'Call-ID: 1',
+      'CSeq: 1 MESSAGE',
+      'Content-Type: text/plain',
+      'Content-Length: 10',
+      '',
+      '1/104//101',
+    ]
+    await a.write(
+      '/tmp/message.cjs',
+      `const socket = require('dgram').createSocket('udp4').on('message', (data) => (console.log(String(data)), socket.close()))
+      socket.bind(0, '127.0.0.70', () => socket.send(${JSON.stringify([...head, ...rest].join('\r\n'))}, 5060, '127.0.0.1'))`,
+    )
+    expect(await a.run('node /tmp/message.cjs')).toMatch(/^SIP\/2.0 401/)
+    await leadsTo(104)
+  })
+
+  test('a text with the signs of the dialplan is not given to Asterisk', async () => {
+    await a.run(
+      "lampfield db put DND 101 'x\")}${SHELL(touch /tmp/ran)}'; lampfield db put DND 102 YES",
+    )
+    await until(async () => (await b.console('database show DND')).includes('/DND/102'))
+    expect(await b.console('database show DND')).not.toContain('/DND/101')
+  })
+
+  test('--undo leaves the files as they were', async () => {
+    await a.run('lampfield asterisk setup --undo --yes')
+    expect(await filesOf(a)).toBe(before)
+  })
+})

@@ -1,0 +1,409 @@
+/**
+ * The setup on Asterisk as people configure it: it works, or it changes nothing and names the line
+ * to write.
+ */
+import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
+import { statSync } from 'node:fs'
+import { text } from 'node:stream/consumers'
+import { beforeAll, describe, expect, test } from 'vitest'
+import { has } from '../../support/machine.ts'
+import { until } from '../../support/wait.ts'
+import { fileLifetime } from '../../support/pbx/lifetime.ts'
+import { plain } from '../../support/pbx/plain.ts'
+import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
+
+type Files = Readonly<Record<string, string | undefined>>
+
+const transport = (name: string, bind: string, protocol = 'udp'): string =>
+  `[${name}]\ntype=transport\nprotocol=${protocol}\nbind=${bind}\n`
+const udp = transport('udp', '0.0.0.0')
+const phones = '[phone](!)\ntype=endpoint\n[100](phone)\n[101](phone)\n'
+const modules = (...lines: string[]): string => `[modules]\n${lines.join('\n')}\n`
+
+/** Answers the questions of res_config_curl from a table with the endpoint 100. */
+const database = `require('http').createServer((request, response) => {
+  let body = ''
+  request.on('data', (part) => (body += part)).on('end', () => {
+    const isAsked = request.url.startsWith('/endpoints/') && /^id(=100|.*LIKE=%25)$/.test(body)
+    response.end(isAsked ? 'id=100&context=phones\\n' : '')
+  })
+}).listen(8099, '127.0.0.1', () => console.log('ready'))`
+const realtime = (more = ''): Files => ({
+  'extconfig.conf': `[settings]\n${['endpoints', 'identifies', 'publishes'].map((table) => `ps_${table} => curl,http://127.0.0.1:8099/${table}\n`).join('')}`,
+  'sorcery.conf': `[res_pjsip]\nendpoint=realtime,ps_endpoints\n[res_pjsip_endpoint_identifier_ip]\nidentify=realtime,ps_identifies\n${more}`,
+  // The database has replaced this endpoint.
+  'pjsip.conf': `${udp}[retired]\ntype=endpoint\n`,
+})
+
+describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
+  const life = fileLifetime()
+  let [server, other] = [] as unknown as [PbxServer, PbxServer]
+  let hasChanSip = false
+
+  async function restartAsterisk(): Promise<void> {
+    await server.killAsterisk()
+    await server.startAsterisk()
+  }
+  async function write(files: Files): Promise<void> {
+    for (const [name, content] of Object.entries(files)) {
+      if (name.startsWith('../')) await server.run('mkdir /etc/lampfield')
+      await (content === undefined
+        ? server.run(`rm /etc/asterisk/${name}`)
+        : server.write(`/etc/asterisk/${name}`, content))
+    }
+  }
+  /** A server as Debian installs it, with these files, on which Lampfield has never run. */
+  async function begin(files: Files): Promise<void> {
+    await server.run(
+      'systemctl stop; rm -rf /etc/asterisk /etc/lampfield; cp -a /var/tmp/asterisk /etc/; : >/var/log/asterisk/messages',
+    )
+    await write({ 'pjsip.conf': udp + phones, ...files })
+    await restartAsterisk()
+  }
+  /** The content, owner and mode of each file. */
+  const filesNow = (): Promise<string> =>
+    server.run(
+      'cd /etc; for f in asterisk lampfield; do find $f -type f -exec md5sum {} + -printf "%p %u %m\\n"; done 2>/dev/null | sort',
+    )
+  /** What a command prints, and its exit code. */
+  const attempt = (command: string): Promise<string> =>
+    server.run(`${command} 2>&1; echo "exit $?"`)
+  const loaded = async (): Promise<string[]> =>
+    `${await server.run('asterisk -rx "pjsip list endpoints"; asterisk -rx "pjsip show transports"')}\n`
+      .split('\n')
+      .filter((line) => /^ ?(Endpoint|Transport): +[^< ]/.test(line) && !line.includes('lampfield'))
+
+  let lamps = 0
+  async function statesFlow(): Promise<void> {
+    for (const [from, to] of [
+      [server, other],
+      [other, server],
+    ] as const) {
+      const lamp = `Custom:lamp${++lamps}`
+      await from.console(`devstate change ${lamp} INUSE`)
+      await until(async () => (await to.device(lamp)) === 'INUSE')
+    }
+  }
+
+  /**
+   * The setup connects, Asterisk restarts with all that it had, and --undo leaves the files as they
+   * were.
+   */
+  async function works(afterRestart = async (): Promise<void> => {}): Promise<void> {
+    const [files, objects] = [await filesNow(), await loaded()]
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /Asterisk is connected[^]*exit 0$/,
+    )
+    await statesFlow()
+    expect(await attempt('lampfield asterisk status')).toMatch(/exit 0$/)
+    await restartAsterisk()
+    expect(await loaded()).toEqual(objects)
+    await statesFlow()
+    await afterRestart()
+    expect(await attempt('lampfield asterisk setup --undo')).toMatch(/exit 0$/)
+    expect(await filesNow()).toBe(files)
+    expect(await server.console('pjsip list endpoints')).not.toContain('lampfield')
+  }
+
+  /** The setup and the status give this remedy, and nothing changes. */
+  async function refuses(remedy: RegExp): Promise<void> {
+    const [files, objects] = [await filesNow(), await loaded()]
+    const output = await attempt('lampfield asterisk setup --yes')
+    expect(output).toMatch(remedy)
+    expect(output).toMatch(/Nothing was changed.\nexit 1$/)
+    expect(await attempt('lampfield asterisk status')).toMatch(remedy)
+    expect([await filesNow(), await loaded()]).toEqual([files, objects])
+  }
+
+  beforeAll(async () => {
+    ;[server, other] = (await startPbxServers(life, [plain, plain])) as [PbxServer, PbxServer]
+    hasChanSip = (await server.console('module show like chan_sip')).includes('Running')
+    await server.run('cp -a /etc/asterisk /var/tmp/')
+    await Promise.all([
+      other.run('lampfield asterisk setup --yes'),
+      once(server.spawn(['node', '-e', database]).stdout!, 'data'),
+    ])
+  })
+
+  test.each<[string, Files]>([
+    [
+      'a wildcard that includes its file',
+      { 'pjsip.conf': `${udp}#include pjsip_*.conf\n`, 'pjsip_phones.conf': phones },
+    ],
+    [
+      'Asterisk on the port of the node',
+      { 'pjsip.conf': transport('udp', '0.0.0.0:5070') + phones },
+    ],
+    ['endpoints in a database', realtime()],
+    [
+      'a database, and a password',
+      {
+        ...realtime(),
+        '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
+      },
+    ],
+    [
+      'access lists, and a trunk for all addresses',
+      {
+        'pjsip.conf': `${udp}${phones}[acl]\ntype=acl\nacl=office\ndeny=0.0.0.0/0.0.0.0\npermit=10.0.0.0/8,127.0.0.1\n[+49]\ntype=identify\nendpoint=100\nmatch=0.0.0.0/0`,
+        'acl.conf': '; B\u00fcro\r\n[office]\r\ndeny=0.0.0.0/0\r\npermit=10.77.0.0/24\r\n',
+      },
+    ],
+    [
+      'two transports on different addresses',
+      { 'pjsip.conf': transport('udp', '10.77.0.1') + transport('provider', '127.0.0.5') + phones },
+    ],
+    [
+      'TCP only, and modules that are switched off',
+      {
+        'pjsip.conf': transport('tcp', '0.0.0.0', 'tcp') + phones,
+        'modules.conf': modules(
+          'autoload=yes',
+          'noload => res_pjsip_publish_asterisk.so',
+          'noload=res_pjsip_outbound_publish.so',
+        ),
+      },
+    ],
+  ])('works with %s', async (_, files) => {
+    await begin(files)
+    await works()
+  })
+
+  test.for<[string, Files]>([
+    ['no pjsip.conf', { 'pjsip.conf': undefined }],
+    [
+      'no module of pjsip',
+      {
+        'pjsip.conf': '',
+        'modules.conf': modules('autoload=no', 'load=chan_sip.so', 'load=func_devstate.so'),
+      },
+    ],
+  ])('leaves port 5060 to chan_sip on a server with %s', async ([, files], { skip }) => {
+    skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
+    await begin(files)
+    await works(async () => {
+      expect(await server.console('pjsip show transports')).not.toContain(':5060')
+      expect(await server.run('ss -lun; cat /var/log/asterisk/messages')).toMatch(
+        /^(?![^]*Failed to bind)[^]*0\.0\.0\.0:5060/,
+      )
+    })
+  })
+
+  test('names a transport that would take the port of chan_sip at the next start', async ({
+    skip,
+  }) => {
+    skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
+    await begin({ 'pjsip.conf': '' })
+    await write({ 'pjsip.conf': `; New\n${udp}` })
+    await refuses(
+      /\[udp\] at \/etc\/asterisk\/pjsip.conf:2 does not run, because port 5060 is taken/,
+    )
+  })
+
+  test('changes nothing while pjsip.conf would not bring back what runs', async () => {
+    await begin({})
+    await write({ 'pjsip.conf': `${udp}${phones}[101]\ntype=endpoint\n` })
+    await refuses(
+      /\[101\] stands at \/etc\/asterisk\/pjsip.conf:8 and at \/etc\/asterisk\/pjsip.conf:9/,
+    )
+    await write({ 'pjsip.conf': `${udp}${phones}#include branch.conf\n` })
+    await refuses(/pjsip.conf:9 includes branch.conf, which does not exist/)
+    await write({ 'pjsip.conf': udp + phones.replace('[101]', ';[101]') })
+    await refuses(/Asterisk runs with the endpoint 101, which/)
+    await write({ 'pjsip.conf': `${udp}${phones}direct_madia=no\n` })
+    const files = await filesNow()
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /has restored all files[^]*gone after a restart[^]*direct_madia[^]*exit 1$/,
+    )
+    expect(await filesNow()).toBe(files)
+  })
+
+  test('finds a wrong line also where the console shortens the names of the endpoint and of the log', async () => {
+    const endpoint = `${udp}[trunk-to-the-branch-office-in-frankfurt-am-main.sip.example.com]\ntype=endpoint\n`
+    await begin({
+      'pjsip.conf': endpoint,
+      'logger.conf': '[logfiles]\nWarnings-and-errors.log => notice,warning,error\n',
+    })
+    await write({ 'pjsip.conf': `${endpoint}direct_madia=no\n` })
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /gone after a restart[^]*direct_madia[^]*exit 1$/,
+    )
+  })
+
+  test('names the lines that need a restart of Asterisk, and works with them', async () => {
+    const anonymous = `${udp}[global]\ntype=global\nendpoint_identifier_order=username,anonymous,ip\n[anonymous]\ntype=endpoint\n`
+    const files = {
+      ...realtime(),
+      'sorcery.conf': '[res_pjsip_outbound_publish]\noutbound-publish=realtime,ps_publishes\n',
+    }
+    await begin({ ...files, 'pjsip.conf': anonymous })
+    const output = await attempt('lampfield asterisk setup --yes')
+    const [, mapping] =
+      /add "(.+)" to \[res_pjsip_outbound_publish\] of \/etc\/asterisk\/sorcery.conf/.exec(
+        output,
+      ) ?? []
+    const [, order] = /write "(.+)" at \/etc\/asterisk\/pjsip.conf:7/.exec(output) ?? []
+    expect([mapping, order], output).not.toContain(undefined)
+    await write({
+      'sorcery.conf': `${files['sorcery.conf']}${mapping}\n`,
+      'pjsip.conf': anonymous.replace(/endpoint_identifier_order.*/, order!),
+    })
+    await restartAsterisk()
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    await statesFlow()
+  })
+
+  test('shows its plan, asks, and says when it must run again', async () => {
+    await begin({
+      'pjsip.conf': transport('udp', '10.77.0.1') + phones,
+      'voicemail.conf': '[general]\npollmailboxes=yes\n',
+    })
+    const files = await filesNow()
+    expect(await attempt('lampfield asterisk setup --dry-run')).toMatch(
+      /pjsip.conf: add "#tryinclude pjsip_lampfield.conf"[^]*exit 0$/,
+    )
+    expect(await attempt('echo n | lampfield asterisk setup')).toMatch(
+      /Nothing was changed.\nexit 1$/,
+    )
+    expect(await filesNow()).toBe(files)
+    expect(await attempt('yes | lampfield asterisk setup')).toMatch(
+      /same voicemail storage[^]*lampfield invite\nexit 0$/,
+    )
+    expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
+    expect(await attempt('lampfield asterisk setup --dry-run')).toBe(
+      'No file needs a change.\nexit 0',
+    )
+
+    await server.write('/var/tmp/provider', transport('provider', '127.0.0.5'))
+    await server.run(
+      'cd /etc/asterisk; cat pjsip.conf >>/var/tmp/provider; cat /var/tmp/provider >pjsip.conf',
+    )
+    await restartAsterisk()
+    expect(await attempt('lampfield asterisk status')).toMatch(
+      /"lampfield asterisk setup" must run again[^]*exit 1$/,
+    )
+    expect(await attempt('lampfield asterisk setup')).toMatch(/exit 0$/)
+    await statesFlow()
+    expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
+  })
+
+  test('the status names an access list that was added later', async () => {
+    await begin({})
+    await server.run('lampfield asterisk setup --yes')
+    await server.run(
+      `printf '[strict]\\ntype=acl\\ndeny=127.0.0.64/26\\n' >>/etc/asterisk/pjsip.conf`,
+    )
+    await server.console('module reload res_pjsip.so')
+    expect(await attempt('lampfield asterisk status')).toMatch(
+      /pjsip.conf: add "permit=127.0.0.70" to \[strict\][^]*exit 1$/,
+    )
+  })
+
+  test('mends a second reading of its file, and a node that has taken the port of Asterisk', async () => {
+    await begin({})
+    await server.run('lampfield asterisk setup --yes')
+    await write({
+      'pjsip.conf': `${transport('udp', '0.0.0.0:5070')}${phones}#include pjsip_l*.conf\n#include pjsip_lampfield.conf\n`,
+    })
+    await restartAsterisk()
+    expect(await loaded()).toEqual([])
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    expect((await loaded()).join()).toMatch(/100.*101.*0\.0\.0\.0:5070/)
+    await statesFlow()
+  })
+
+  test('writes no file of root that the user asterisk links to or includes, and follows the links of root', async () => {
+    await begin({})
+    const asAsterisk = (command: string): Promise<string> =>
+      server.run(
+        `cd /etc/asterisk; setpriv --reuid asterisk --regid asterisk --clear-groups sh -c '${command}'`,
+      )
+    const target = (): Promise<string> =>
+      server.run('stat -c "%U %i" /opt/acl.conf; cat /opt/acl.conf')
+    await server.write('/opt/acl.conf', '[strict]\ntype=acl\ndeny=127.0.0.64/26\n')
+    const before = await target()
+    await asAsterisk('ln -s /opt/acl.conf pjsip_lampfield.conf')
+    await refuses(/pjsip_lampfield.conf cannot be changed: a link .* leads to \/opt\/acl.conf/)
+    await asAsterisk('rm pjsip_lampfield.conf; echo "#include /opt/acl.conf" >>pjsip.conf')
+    await refuses(/\/opt\/acl.conf cannot be changed: .* add "permit=127.0.0.70" to \[strict\]/)
+    await asAsterisk(
+      'sed -i /acl.conf/d pjsip.conf; for end in new old; do ln -s /opt/acl.conf .pjsip.conf.$end; done',
+    )
+    expect(
+      await attempt('lampfield asterisk setup --yes && lampfield asterisk setup --undo'),
+    ).toMatch(/exit 0$/)
+    expect(await target()).toBe(before)
+
+    await server.run('cd /etc/asterisk; install -m 644 pjsip.conf /opt/; ln -sf /opt/pjsip.conf .')
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    expect(await server.run('readlink /etc/asterisk/pjsip.conf; cat /opt/pjsip.conf')).toMatch(
+      /^\/opt[^]*include pjsip_lampfield.conf$/,
+    )
+  })
+
+  test('names the line for a pjsip.conf that it cannot change, leaves one alone that has it, and hides a password', async (t) => {
+    await begin({
+      '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
+    })
+    const file = '/etc/asterisk/pjsip.conf'
+    await server.run(`chown root: ${file}; chmod 644 ${file}; mount --bind ${file} ${file}`)
+    t.onTestFinished(async () => void (await server.run(`umount ${file}`)))
+    await refuses(
+      /pjsip.conf cannot be changed: it is mounted as a single file.* add "#tryinclude pjsip_lampfield.conf"/,
+    )
+    await server.run(
+      `echo '#include pjsip_lampfield.conf' >>${file}; mount -o remount,bind,ro ${file}`,
+    )
+    // Release 0.4.1 left the file open to all.
+    for (const before of ['true', 'chmod 644 /etc/asterisk/pjsip_lampfield.conf']) {
+      expect(await attempt(`${before}; lampfield asterisk setup --yes`)).toMatch(/exit 0$/)
+      expect(await server.run('stat -c "%U %a" /etc/asterisk/pjsip_lampfield.conf')).toBe(
+        'asterisk 600',
+      )
+    }
+    await statesFlow()
+  })
+
+  test('restores every byte after Ctrl-C, and after a refusal that only Asterisk can explain', async () => {
+    await begin({
+      'sorcery.conf': '[acl]\nacl=config,firewall.conf,criteria=type=acl\n',
+      'firewall.conf': '[strict]\ntype=acl\ndeny=127.0.0.64/26\n',
+    })
+    // Only an access control list lets Asterisk read the file.
+    const user = await server.run(
+      'cd /etc/asterisk; chown root: pjsip.conf; chmod 600 pjsip.conf; id -u asterisk',
+    )
+    const outside = `/proc/${server.pid}/root/etc/asterisk/pjsip.conf`
+    execFileSync('setfacl', ['-m', `user:${user}:r`, outside])
+    const attributes = (): string =>
+      execFileSync('getfacl', ['-np', outside], { encoding: 'utf8' }) + statSync(outside).mtimeMs
+    const now = async (): Promise<string[]> => [
+      await filesNow(),
+      await server.console('pjsip list endpoints'),
+      attributes(),
+    ]
+    const before = await now()
+    const isRestored = async (): Promise<void> => expect(await now()).toEqual(before)
+
+    const output = text(
+      server.spawn([
+        'setsid',
+        '--wait',
+        'sh',
+        '-c',
+        'echo $$ >/var/tmp/pid; exec lampfield asterisk setup --yes',
+      ]).stdout!,
+    )
+    await until(async () => (await server.console('pjsip list endpoints')).includes('lampfield'))
+    // A terminal sends it to the whole group.
+    await server.run('kill -INT -$(cat /var/tmp/pid)')
+    expect(await output).toMatch(/has restored all files.\nproblem: The setup was interrupted/)
+    await isRestored()
+
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /has restored all files[^]*127.0.0.70.* did not pass ACL[^]*firewall.conf.*permit=127.0.0.70[^]*exit 1$/,
+    )
+    await isRestored()
+  })
+})

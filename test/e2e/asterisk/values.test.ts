@@ -1,0 +1,115 @@
+/** The examples of the manual's page on values, with real Asterisks. */
+import { beforeAll, describe, expect, test } from 'vitest'
+import { has } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
+import { until } from '../../support/wait.ts'
+import { fileLifetime } from '../../support/pbx/lifetime.ts'
+import { contactOf, hangUpAll, Phone } from '../../support/pbx/phone.ts'
+import { plain } from '../../support/pbx/plain.ts'
+import { startPbxServers, type Kind, type PbxServer } from '../../support/pbx/server.ts'
+
+const endpoint = (name: string | number, context: string, contact: string): string =>
+  `[${name}]\ntype = endpoint\ncontext = ${context}\nallow = ulaw\naors = ${name}\n[${name}]\ntype = aor\ncontact = ${contact}\n`
+
+const names = ['pbx-berlin', 'köln.example.com']
+const desks = ['+4930123', '5002']
+const token = 'Xq3+/c29tZSB0b2tlbiBpbiBiYXNlNjQ='
+
+const office = (own: number, other: number): Kind => ({
+  ...plain,
+  files: {
+    'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
+    'pjsip.conf':
+      '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n' +
+      endpoint(desks[own]!, 'phones', contactOf(5001 + own)) +
+      `[desk]\ntype = identify\nendpoint = ${desks[own]}\nmatch = 127.0.0.9\n` +
+      endpoint(names[other]!, 'desks', `sip:10.77.0.${other + 1}`) +
+      `[trunk]\ntype = identify\nendpoint = ${names[other]}\nmatch = 10.77.0.${other + 1}\n[global]\ntype = global\nendpoint_identifier_order = ip,username\n`,
+    'extensions.conf': example('values.md', '[desks]')
+      .replace('pbx1', names[own]!)
+      .replace('TOKEN =', `TOKEN = ${token}`),
+  },
+})
+
+describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
+  const life = fileLifetime()
+  let [a, b] = [] as unknown as [PbxServer, PbxServer]
+
+  beforeAll(async () => {
+    ;[a, b] = (await startPbxServers(life, [office(0, 1), office(1, 0)])) as [PbxServer, PbxServer]
+    for (const server of [a, b])
+      await server.write('/etc/lampfield/lampfield.conf', example('values.md', 'http = '))
+    await b.run(
+      `cd /etc/lampfield; echo '${token}' >token; chmod 600 token; echo 'http_token_file = token' >>lampfield.conf`,
+    )
+    await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+  })
+
+  test('hot desking: calls ring where the user has logged in, also after a restart of all nodes', async () => {
+    const [first, second] = [await Phone.plug(a, 5001), await Phone.plug(b, 5002)]
+    const knows = (server: PbxServer, desk: string): Promise<void> =>
+      until(async () => (await server.run('lampfield db get desk 104 || true')) === desk)
+    const rings = async (caller: Phone, desk: Phone): Promise<void> => {
+      const dialled = caller.dial('104')
+      await until(() => desk.isRinging)
+      await hangUpAll([a, b], [first, second])
+      await dialled
+    }
+    expect(await first.dial('*11104')).toBe(200)
+    await knows(b, '+4930123@pbx-berlin')
+    await rings(second, first)
+    await rings(first, first)
+    expect(await second.dial('*11104')).toBe(200)
+    await knows(a, '5002@köln.example.com')
+    for (const server of [a, b]) await server.run('systemctl stop lampfield')
+    expect(await first.dial('*11104')).toBe(503)
+    await a.run('systemctl start lampfield')
+    await knows(a, '5002@köln.example.com')
+    await until(
+      async () =>
+        (await a.manager.get('CURL(http://127.0.0.1:8090/db/desk/104)')) ===
+        '5002@köln.example.com',
+    )
+    await rings(first, second)
+    await b.run('systemctl start lampfield')
+    expect(await first.dial('*12104')).toBe(200)
+    await until(async () =>
+      (await b.run('lampfield check --others 1 || true')).includes('all agree'),
+    )
+    await knows(b, '')
+    expect(await second.dial('104')).toBe(480)
+  })
+
+  test('the commands of the page', async () => {
+    const output = await a.run(`set -e\n${example('values.md', 'db put desk')}`)
+    expect(output).toMatch(/^5001\n.*\ndesk\/104 +5001\ndesk\/104 is 5001\. pbx1 set it last/)
+    expect(output).toMatch(/deleted 1 value$/)
+    await expect(a.run('lampfield db get desk 104')).rejects.toMatchObject({ code: 1 })
+  })
+
+  test("a family is copied from Asterisk's database, and the console lists it as Asterisk does", async () => {
+    await a.run(
+      `asterisk -rx 'database put cidname 5551234 "Smith: Jo"'; asterisk -rx 'database put cidname 007 +4930123'`,
+    )
+    expect(await a.run(example('backup.md', 'asterisk -rx'))).toBe('imported 2 values')
+    expect(await a.run("lampfield -rx 'database show cidname'")).toBe(
+      await a.run("asterisk -rx 'database show cidname'"),
+    )
+  })
+
+  test('the lamp of a script that has died goes out, also if its node is killed meanwhile', async () => {
+    const show = (state: string): Promise<void> =>
+      until(
+        async () =>
+          (await a.device('Custom:backup')) === state &&
+          (await b.device('Custom:backup')) === state,
+      )
+    await a.run(`set -e\n${example('values.md', '--for 30s')}`)
+    await show('INUSE')
+    await a.run('lampfield set Custom:backup INUSE --for 3s')
+    await a.run('kill -9 $(cat /run/lampfield.pid); sleep 3; systemctl start lampfield')
+    await until(async () => (await a.run('lampfield asterisk status || true')).includes('in step'))
+    await show('UNKNOWN')
+    expect(await a.run('lampfield db get visitor 4711')).toBe('lobby')
+  })
+})

@@ -1,0 +1,179 @@
+/**
+ * The steps of the manual's page on backup, on machines that have their own network, /etc and /var.
+ */
+import { execFile } from 'node:child_process'
+import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { expect, test, type TestContext } from 'vitest'
+import { bundle } from '../../support/bundle.ts'
+import { cli } from '../../support/cli.ts'
+import { Lan } from '../../support/lan.ts'
+import { has, makeDirectory } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
+import { until } from '../../support/wait.ts'
+
+const directory = makeDirectory()
+const program = await bundle('src/cli/main.ts')
+const execute = promisify(execFile)
+
+const commands = {
+  lampfield: `exec '${process.execPath}' '${program}' "$@"`,
+  // Like systemd it makes the data directory, and returns when the node is ready or has stopped.
+  systemctl: `case $1 in
+start)
+  mkdir -p /var/lib/lampfield
+  (lampfield start & echo $! >/var/pid; wait; rm /var/pid) >>/var/log 2>&1 &
+  until lampfield members >/dev/null 2>&1; do sleep 0.2; done ;;
+stop)
+  [ ! -e /var/pid ] || kill "$(cat /var/pid)"
+  while [ -e /var/pid ]; do sleep 0.1; done ;;
+esac`,
+}
+
+/** A system on which the package was just installed. */
+class Machine {
+  readonly #disk: string
+
+  constructor(
+    t: TestContext,
+    readonly host: string,
+  ) {
+    this.#disk = mkdtempSync(join(directory, 'disk-'))
+    for (const folder of ['bin', 'etc/lampfield', 'var/lib/lampfield', 'var/backups'])
+      mkdirSync(this.path(folder), { recursive: true })
+    for (const [name, text] of Object.entries(commands))
+      writeFileSync(this.path(`bin/${name}`), `#!/bin/sh\n${text}\n`, { mode: 0o755 })
+    t.onTestFinished(async () => void (await this.run('systemctl stop lampfield')))
+  }
+
+  path(file: string): string {
+    return join(this.#disk, file)
+  }
+
+  async run(script: string): Promise<string> {
+    const prelude = 'mount --bind "$0/etc" /etc; mount --bind "$0/var" /var; PATH="$0/bin:$PATH"'
+    const shell = [
+      'unshare',
+      '--mount',
+      'bash',
+      '-eo',
+      'pipefail',
+      '-c',
+      `${prelude}\n${script}`,
+      this.#disk,
+    ]
+    return (await execute('ip', ['netns', 'exec', this.host, ...shell])).stdout
+  }
+
+  /** Waits until the other server agrees, and these are the values. */
+  async shows(values: Readonly<Record<string, string>>): Promise<void> {
+    const ask = (...args: string[]) =>
+      cli([...args, '--json', '--data-dir', this.path('var/lib/lampfield')])
+    await until(async () =>
+      (await ask('check', '--others', '1')).out.includes('"verdict": "agrees"'),
+    )
+    await expect
+      .poll(async () => JSON.parse((await ask('db', 'show')).out))
+      .toEqual(Object.entries(values).map(([key, value]) => ({ key, value })))
+  }
+}
+
+test.runIf(has('root', 'ip', 'unshare', 'mount', 'tar'))(
+  'the steps of backup, restore and new hardware do what the page says',
+  async (t) => {
+    const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
+    const [pbx1, pbx2, spare] = machines as [Machine, Machine, Machine]
+    const both = (script: string): Promise<unknown> =>
+      Promise.all([pbx1, pbx2].map((machine) => machine.run(script)))
+    const [backUp, restore] = [example('backup.md', '-czf'), example('backup.md', '-xzf')]
+    await pbx1.run('lampfield keygen /etc/lampfield/cluster.key')
+    await pbx2.run(`cp ${pbx1.path('etc/lampfield/cluster.key')} /etc/lampfield`)
+    for (const [name, machine] of Object.entries({ pbx1, pbx2 }))
+      writeFileSync(
+        machine.path('etc/lampfield/lampfield.conf'),
+        `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\n`,
+      )
+    await both('systemctl start lampfield')
+    await pbx1.run('lampfield db put desk 1 007')
+    await pbx2.run(
+      'lampfield db put desk 2 old; lampfield db put desk 3 old; lampfield set Custom:door INUSE; lampfield mwi set 100 2',
+    )
+    const saved = { 'desk/1': '007', 'desk/2': 'old', 'desk/3': 'old' }
+    await pbx1.shows(saved)
+    await pbx2.shows(saved)
+
+    await pbx1.run(example('backup.md', 'db export'))
+    await both(backUp)
+    expect(
+      await pbx1.run('stat -c %a /var/backups/lampfield.tar.gz; head -1 /var/backups/*.csv'),
+    ).toBe('600\n\ufeffkey,value,expires\n')
+
+    // A restore of one server brings back its own states, and nothing that was deleted or replaced
+    // since.
+    await pbx2.run('lampfield unset Custom:door')
+    await pbx1.run(
+      'lampfield db del desk 2; lampfield db put desk 3 new; lampfield db put desk 4 new',
+    )
+    const later = { 'desk/1': '007', 'desk/3': 'new', 'desk/4': 'new' }
+    await pbx2.shows(later)
+    await pbx2.run(restore)
+    await pbx2.shows(later)
+    await pbx1.shows(later)
+    expect(await pbx2.run('lampfield get Custom:door')).toBe('INUSE\n')
+
+    await pbx1.run(example('backup.md', 'db import /var'))
+    await pbx2.shows({ ...saved, 'desk/4': 'new' })
+
+    // An export that fails leaves the last one. After a restore of all servers, everything of the
+    // backup is back.
+    await pbx1.run('lampfield db deltree desk')
+    await pbx2.shows({})
+    await both('systemctl stop lampfield')
+    await expect(pbx1.run(example('backup.md', 'db export'))).rejects.toMatchObject({ code: 1 })
+    expect(await pbx1.run('cat /var/backups/lampfield-values.csv')).toContain('desk/1')
+    await both(restore)
+    await pbx1.shows(saved)
+    await pbx2.shows(saved)
+
+    // Without an archive, the values come from the other server.
+    await pbx1.run('systemctl stop lampfield; rm -r /var/lib/lampfield; systemctl start lampfield')
+    await pbx1.shows(saved)
+
+    await pbx2.run(backUp.replace('systemctl start', 'systemctl disable'))
+    await spare.run(
+      `systemctl start lampfield; cp ${pbx2.path('var/backups/lampfield.tar.gz')} /var/backups\n${restore}`,
+    )
+    await spare.shows(saved)
+    await pbx1.shows(saved)
+    expect(await pbx1.run(example('backup.md', 'lampfield forget'))).toMatch(
+      /pbx2 +left[^]*all agree\n$/,
+    )
+    expect(
+      await pbx1.run(
+        'lampfield members | grep -c pbx2; lampfield get Custom:door; lampfield mwi get 100',
+      ),
+    ).toBe('1\nINUSE\n2 new, 0 old\n')
+  },
+)
+
+test.runIf(has('root', 'ip', 'unshare', 'mount'))(
+  'a server that begins empty deletes nothing in its new cluster, and one that merges does',
+  async (t) => {
+    const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
+    const [production, trial] = machines as [Machine, Machine]
+    await production.run(`lampfield keygen /etc/lampfield/cluster.key
+printf '[general]\\ncluster = office\\nkey_file = cluster.key\\n' >/etc/lampfield/lampfield.conf
+systemctl start lampfield; lampfield db put desk 1 real; lampfield db put desk 2 real`)
+    await trial.run('systemctl start lampfield; lampfield db put desk 1 x; lampfield db del desk 1')
+    const invitation = await production.run('lampfield invite')
+
+    const beginEmpty = example('backup.md', 'lampfield join')
+    await trial.run(`{ ${beginEmpty} } <<<'${invitation}'; systemctl start lampfield`)
+    await trial.shows({ 'desk/1': 'real', 'desk/2': 'real' })
+
+    await trial.run(`systemctl stop lampfield; cd /var/lib/lampfield
+rm -r store; mv store.* store; systemctl start lampfield`)
+    await production.shows({ 'desk/2': 'real' })
+  },
+)

@@ -1,0 +1,181 @@
+/** Runs the commands and programs of README and of the manual that need no Asterisk. */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { beforeAll, expect, test as anyTest } from 'vitest'
+import { has } from '../../support/machine.ts'
+import { example, root } from '../../support/manual-pages.ts'
+
+const test = anyTest.runIf(has('root', 'unshare', 'ip', 'mount', 'curl', 'script', 'setpriv'))
+/** Inside the package, so that examples can import it by its name. */
+const scratch = join(root, '.artifacts', 'readme')
+
+/**
+ * Runs a script as root of a machine of its own: only loopback, with a copy of /etc, and with an
+ * empty home, /tmp and /var/lib.
+ */
+function run(script: string): string {
+  const prelude = `set -eu
+ip link set lo up
+mount -t tmpfs tmpfs /mnt
+cp -a /etc /mnt/etc
+mkdir -p /mnt/etc/asterisk /mnt/etc/systemd/system /mnt/home /mnt/bin /mnt/lampfield
+mount --bind /mnt/etc /etc
+mount --bind ${root} /mnt/lampfield
+mount -t tmpfs tmpfs /tmp
+mount -t tmpfs tmpfs /var/lib
+ln -s /mnt/lampfield/dist/cli/main.js /mnt/bin/lampfield
+printf '#!/bin/sh\\necho "systemctl $*"' > /mnt/bin/systemctl && chmod +x /mnt/bin/systemctl
+export HOME=/mnt/home PATH=/mnt/bin:$PATH
+cd /mnt/lampfield
+`
+  const { status, stdout, stderr } = spawnSync(
+    'unshare',
+    [
+      '--mount',
+      '--net',
+      '--pid',
+      '--fork',
+      '--kill-child',
+      '--mount-proc',
+      'bash',
+      '-c',
+      prelude + script,
+    ],
+    { encoding: 'utf8', timeout: 290_000, killSignal: 'SIGKILL' },
+  )
+  expect({ status, output: status === 0 ? '' : stdout + stderr }).toEqual({ status: 0, output: '' })
+  return stdout
+}
+
+beforeAll(() => {
+  execFileSync('npm', ['run', 'build'], { cwd: root })
+  rmSync(scratch, { recursive: true, force: true })
+  mkdirSync(scratch, { recursive: true })
+})
+
+test('the first command runs a node, and the demo tells its story', () => {
+  const [install, start, tests, demo, web, bench] = example('README.md', 'npm start').split('\n')
+  expect(install).toMatch(/^npm ci /)
+  expect(tests).toMatch(/^npm test /)
+  // demo.test.ts runs it.
+  expect(web).toMatch(/^npx lampfield demo --web /)
+  // bench.test.ts runs it.
+  expect(bench).toMatch(/^npm run bench /)
+  const output = run(`{ ${start}
+} >/mnt/log 2>&1 &
+until grep 'joined the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
+${demo}`)
+  expect(output).toContain('joined the cluster lampfield')
+  const withoutTimes = (text: string): string => text.replaceAll(/ *(\(.*\))?$/gm, '')
+  expect(withoutTimes(output)).toContain(withoutTimes(example('README.md', 'Both sides')))
+  expect(output).not.toContain('INVALID')
+  expect(output).toContain('8. pbx3 is connected again')
+  expect(output).toMatch(/(pbx\d ● RINGINUSE, Bob +){3}/)
+  // Closing its terminal must not leave its nodes behind.
+  expect(
+    run('TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home'),
+  ).toBe('')
+})
+
+test('two nodes by hand share a lamp, and one serves the page', () => {
+  const output = run(`${example('README.md', 'two nodes by hand')}
+curl -fsS http://127.0.0.1:8090/`)
+
+  expect(output).toMatch(/^INUSE$/m)
+  expect(output).toContain('<title>Lampfield')
+})
+
+test('in a terminal, the start prints commands that add a node and open the page', () => {
+  const output = run(`script -qfec 'npm start' /mnt/log </dev/null >/dev/null &
+until grep -q 'open the page' /mnt/log; do kill -0 $!; sleep 0.2; done
+printed() { grep "$1" /mnt/log | grep -o 'npm start -- [[:print:]]*'; }
+eval "$(printed 'second node')" >/dev/null &
+until lampfield check --others 1; do sleep 0.5; done
+kill "$(curl -s --unix-socket /var/lib/lampfield/control.sock http://localhost/api/v1/node | grep -oP '"pid":\\K\\d+')"
+wait %1
+eval "$(printed 'open the page')" >/dev/null &
+until curl -fs http://127.0.0.1:8090/; do kill -0 $!; sleep 0.5; done`)
+
+  expect(output).toMatch(/^second .* agrees$/m)
+  expect(output).toContain('<title>Lampfield')
+})
+
+test.for([
+  ['only its data', 'true'],
+  ['also a key', "printf '[general]\\nkey_file = cluster.key\\n' >lampfield.conf"],
+])('beside a service with %s, a user gets a start command that works', ([, configure]) => {
+  const output = run(`mkdir -m 700 /var/lib/lampfield
+mkdir -p /etc/lampfield
+(cd /etc/lampfield; lampfield keygen cluster.key; ${configure})
+chown nobody /mnt/home
+user() { setpriv --reuid nobody --regid nogroup --clear-groups bash -c "$1"; }
+command=$(user 'npm start' 2>&1 | grep -o 'npm start -- .*')
+user "$command" >/mnt/log 2>&1 &
+until grep 'listens on' /mnt/log; do kill -0 $!; sleep 0.2; done`)
+
+  expect(output).toContain('this node listens on')
+})
+
+test('two nodes on one machine converge as described', () => {
+  const use = example('install.md', 'lampfield set')
+  const nodes = example('install.md', 'lampfield start').trim().split('\n')
+  expect(nodes).toHaveLength(2)
+  const output = run(`${nodes.map((command) => `${command} >/dev/null 2>&1 &`).join('\n')}
+until npx lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
+${use.replace('\n', '\nuntil npx lampfield get Custom:mystate --data-dir /tmp/lampfield/b | grep -q INUSE; do sleep 0.2; done\n')}
+curl -fsS http://127.0.0.1:8090/ | grep -o '<title>.*</title>'
+curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate`)
+  expect(output).toContain('INUSE\nCustom:mystate is INUSE.')
+  expect(output).toContain('alpha')
+  expect(output).toContain('<title>Lampfield')
+  expect(output).toContain('"state":"INUSE"')
+})
+
+test('without the Debian package, the commands for a new server work', () => {
+  const commands = example('install.md', 'useradd').replace(
+    'npm install --global ./lampfield-*.tgz',
+    'true',
+  )
+  const output = run(`${commands}
+lampfield asterisk config
+lampfield keygen /etc/lampfield/cluster.key
+sed -i 's/^;* *mode = .*/mode = bridge/; s/^;* *key_file = .*/key_file = \\/etc\\/lampfield\\/cluster.key/' /etc/lampfield/lampfield.conf
+lampfield config check
+cat /etc/systemd/system/lampfield.service`)
+  for (const text of ['enable --now lampfield', 'type=outbound-publish', 'ExecStart='])
+    expect(output).toContain(text)
+})
+
+test('the commands for a wrong lamp and for monitoring work', () => {
+  const output = run(`useradd --system lampfield && mkdir -p /etc/lampfield
+${example('monitoring.md', 'urandom')}
+echo '${example('monitoring.md', 'http_token_file')}' >/etc/lampfield/lampfield.conf
+lampfield start --name paris >/dev/null &
+lampfield start --name lyon --data-dir /tmp/lyon --http none >/dev/null &
+until lampfield set PJSIP/100 RINGING --data-dir /tmp/lyon && lampfield get PJSIP/100 | grep -q RINGING; do sleep 0.2; done
+${example('troubleshooting.md', 'lampfield explain')}
+${example('troubleshooting.md', 'lampfield check')}
+${example('monitoring.md', 'lampfield check')}
+lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield/token`)
+  expect(output).toMatch(
+    /PJSIP\/100 is RINGING[^]*lyon .* RINGING[^]*all agree[^]*all agree\nRINGING\n$/,
+  )
+})
+
+test('the shortest program counts its processes', () => {
+  writeFileSync(join(scratch, 'count.mjs'), example('README.md', 'createNode'))
+  const output = run(`node .artifacts/readme/count.mjs >/mnt/log &
+until grep -qx 1 /mnt/log; do sleep 0.2; done
+node .artifacts/readme/count.mjs >/dev/null &
+until grep -qx 2 /mnt/log; do sleep 0.2; done
+kill $!
+until tail -1 /mnt/log | grep -qx 1; do sleep 0.2; done
+cat /mnt/log`)
+  expect(output).toMatch(/^1\n2\n[^]*1\n$/)
+})
+
+test('the example of virtual time runs', () => {
+  writeFileSync(join(scratch, 'online.test.ts'), example('library.md', 'VirtualCluster'))
+  expect(run('npx tsx --test .artifacts/readme/online.test.ts')).toMatch(/ pass 1$/m)
+})

@@ -1,0 +1,410 @@
+/**
+ * A node does no harm to the process around it: no error escapes from it, and nothing of it
+ * outlives its stop.
+ */
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readlinkSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test, type TestContext } from 'vitest'
+import { ip, Lan } from '../../support/lan.ts'
+import { has, makeDirectory } from '../../support/machine.ts'
+import { example, root } from '../../support/manual-pages.ts'
+import { pass, until } from '../../support/wait.ts'
+import type { Inside } from '../../support/server-process.ts'
+import { hasJoined, Server, startAll } from '../../support/servers.ts'
+
+const directory = makeDirectory()
+
+/** "ip netns exec" shows these files in /etc. */
+function giveFiles(t: TestContext, host: string, files: Readonly<Record<string, string>>): void {
+  mkdirSync(`/etc/netns/${host}`, { recursive: true })
+  t.onTestFinished(() => rmSync(`/etc/netns/${host}`, { recursive: true }))
+  for (const [name, text] of Object.entries(files))
+    writeFileSync(`/etc/netns/${host}/${name}`, text)
+}
+
+describe('no error escapes', () => {
+  /**
+   * An uncaught error or an unhandled rejection ends the process of a server, and the next call
+   * fails.
+   */
+  async function startPair(
+    t: TestContext,
+  ): Promise<{ pid: number; survive(key: string, during: Fault): Promise<void> }> {
+    const [here, there] = new Lan(t, 2).hosts as [string, string]
+    giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
+    const dataDirectory = mkdtempSync(join(directory, 'data-'))
+    const [server, other] = await Promise.all([
+      Server.start(t, { host: here, mdns: true, peers: ['other.example'], dataDirectory }),
+      Server.start(t, { host: there, mdns: true }),
+    ])
+    await server.until(hasJoined, 2)
+    const write = async ({ node }: Inside, key: string): Promise<void> =>
+      node.set('device_state', key, 'INUSE').catch((error: { readonly code: string }) => {
+        if (error.code !== 'not-kept') throw error
+      })
+    return {
+      pid: await server.run(() => process.pid),
+      async survive(key, during) {
+        await during(async () => {
+          await server.run(write, `Custom:${key} here`)
+          await server.run(({ node }) => node.usePeers([]))
+          await server.run(({ node }) => node.usePeers(['other.example']))
+          await other.run(({ node }) => node.stop().then(() => node.start()))
+          await other.run(write, `Custom:${key} there`)
+        })
+        for (const each of [server, other])
+          await each.until(
+            ({ node }, pattern) => node.list('device_state', pattern).length === 2,
+            `Custom:${key} *`,
+          )
+        await server.until(({ node }) => node.members()[0]!.alarms.length === 0)
+      },
+    }
+  }
+
+  /** Lets the nodes write, look up a name and connect again while something fails. */
+  type Fault = (work: () => Promise<void>) => Promise<void>
+
+  test('when the process has no file descriptor for six seconds', async (t) => {
+    if (!has('prlimit')) t.skip()
+    const { pid, survive } = await startPair(t)
+    const limit = (count: number): void =>
+      void execFileSync('prlimit', [`--pid=${pid}`, `--nofile=${count}:`])
+    await survive('descriptors', async (work) => {
+      limit(3)
+      await Promise.all([work(), pass(6000)])
+      limit(1000)
+    })
+  })
+
+  test('when file descriptors run out while the node starts, or just after', async (t) => {
+    if (!has('prlimit')) t.skip()
+    const [host] = new Lan(t, 1).hosts as [string]
+    const server = await Server.start(t, { host, mdns: true })
+    execFileSync('prlimit', [`--pid=${await server.run(() => process.pid)}`, '--nofile=200:'])
+    await server.run(async ({ node }) => {
+      const { openSync, closeSync } = process.getBuiltinModule('fs')
+      const { setTimeout: sleep } = process.getBuiltinModule('timers/promises')
+      const held: number[] = []
+      const leaveFree = (count: number): void => {
+        try {
+          for (;;) held.push(openSync('/dev/null', 'r'))
+        } catch {
+          for (const descriptor of held.splice(0, count)) closeSync(descriptor)
+        }
+      }
+      const asker = process.getBuiltinModule('dgram').createSocket('udp4').bind(0)
+      for (let count = 0; count <= 8; count += 1) {
+        await node.stop()
+        leaveFree(count)
+        await node.start().catch(() => {})
+        await sleep(100)
+      }
+      leaveFree(0)
+      // A DNS query without questions.
+      asker.send(Buffer.alloc(12), 5353, '127.0.0.1')
+      await sleep(6000)
+      leaveFree(200)
+    })
+    expect(await server.run(hasJoined, 1)).toBe(true)
+  })
+
+  test('when other programs have the ports of both discovery and the node', async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    const server = await Server.start(t, { host, mdns: true })
+    await server.run(async ({ node }) => {
+      await node.stop()
+      const { once: onceIn } = process.getBuiltinModule('events')
+      await onceIn(process.getBuiltinModule('dgram').createSocket('udp4').bind(5353), 'listening')
+      await onceIn(process.getBuiltinModule('net').createServer().listen(4001), 'listening')
+      await node.start()
+    })
+    expect(await server.run(hasJoined, 1)).toBe(true)
+  })
+
+  /**
+   * System calls, their error, and the open files for which they fail. Node.js itself cannot live
+   * without reading and writing.
+   */
+  const faults: readonly [calls: string, error: string, files?: RegExp][] = [
+    ['socket', 'EMFILE'],
+    ['accept4,socketpair,pipe2,openat', 'EMFILE'],
+    ['connect', 'ENETUNREACH'],
+    ['sendto,sendmsg,sendmmsg', 'ENETUNREACH'],
+    ['bind,setsockopt', 'ENOBUFS'],
+    ['getsockname,getpeername', 'ENOBUFS'],
+    ['write,writev,shutdown', 'ENOBUFS', /^socket:/],
+    ['read,recvmsg,recvmmsg', 'EIO', /^socket:/],
+    ['write', 'ENOSPC', /\/store\//],
+    ['fsync,fdatasync,rename', 'EIO'],
+  ]
+
+  test('when each system call fails in turn, and the cluster converges afterwards', async (t) => {
+    if (!has('strace')) t.skip()
+    const { pid, survive } = await startPair(t)
+    for (const [calls, error, files] of faults) {
+      // The first four lead to this test.
+      const descriptors = readdirSync(`/proc/${pid}/fd`).filter((number) => Number(number) > 3)
+      const paths = descriptors
+        .map((number) => linkOf(`/proc/${pid}/fd/${number}`))
+        .filter((path) => files?.test(path))
+      await survive(`${calls}-${error}`, async (work) => {
+        // Other processors lack some of these calls.
+        const set = calls.replaceAll(/\w+/g, '?$&')
+        const filter = [
+          `--trace=${set}`,
+          `--inject=${set}:error=${error}`,
+          ...paths.map((path) => `--trace-path=${path}`),
+        ]
+        const strace = spawn('strace', ['--follow-forks', `--attach=${pid}`, ...filter], {
+          stdio: ['ignore', 'ignore', 'pipe'],
+        })
+        t.onTestFinished(() => void strace.kill('SIGKILL'))
+        const seen = new Set<string>()
+        strace.stderr.on('data', (data) =>
+          ['attached', 'INJECTED'].forEach((word) => String(data).includes(word) && seen.add(word)),
+        )
+        await until(() => seen.has('attached'))
+        await work()
+        await until(() => seen.has('INJECTED'))
+        // The timers of a node come round each second.
+        await pass(1200)
+        strace.kill()
+        await once(strace, 'exit')
+      })
+    }
+  })
+
+  /** Empty for a file that has just been closed. */
+  function linkOf(path: string): string {
+    try {
+      return readlinkSync(path)
+    } catch {
+      return ''
+    }
+  }
+})
+
+describe('nothing outlives the stop', () => {
+  /**
+   * Resolves with what still holds the event loop three seconds after the stop. What the cases
+   * below begin would last twice as long, or more.
+   */
+  async function leftovers({ node }: Inside): Promise<string[]> {
+    await node.stop()
+    process.channel!.unref()
+    return new Promise((resolve) => {
+      process.once('beforeExit', () => resolve([]))
+      setTimeout(() => resolve(['held by', ...process.getActiveResourcesInfo()]), 3000).unref()
+    })
+  }
+
+  test('of a node whose name server is silent, and the application looks up its own names meanwhile', async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    giveFiles(t, host, {
+      'resolv.conf': 'nameserver 127.0.0.1\noptions timeout:30\n',
+      hosts: '10.77.0.7 database.example\n',
+    })
+    const server = await Server.start(t, { host })
+    const address = await server.run(async ({ node }) => {
+      const silent = process.getBuiltinModule('dgram').createSocket('udp4').bind(53).unref()
+      node.usePeers(['a.example', 'b.example', 'c.example', 'd.example'])
+      await new Promise((resolve) => silent.once('message', resolve))
+      const late = new Promise((resolve) => setTimeout(resolve, 10_000, 'no answer').unref())
+      return Promise.race([
+        process.getBuiltinModule('dns').promises.lookup('database.example'),
+        late,
+      ])
+    })
+    expect(address).toEqual({ address: '10.77.0.7', family: 4 })
+    expect(await server.run(leftovers)).toEqual([])
+  })
+
+  test('of a node with a silent peer, calls that wait for it, and handshakes that stand still', async (t) => {
+    const [server, frozen] = (await startAll(t, [
+      { heartbeatMs: 3000 },
+      { heartbeatMs: 3000 },
+    ])) as [Server, Server]
+    frozen.signal('SIGSTOP')
+    await server.run(async ({ node }) => {
+      const net = process.getBuiltinModule('net')
+      const mute = net.createServer((socket) => socket.on('error', () => {}).unref()).unref()
+      await new Promise<void>((resolve) => mute.listen(0, '127.0.0.1', resolve))
+      node.usePeers([`127.0.0.1:${(mute.address() as { port: number }).port}`])
+      await new Promise((resolve) => mute.once('connection', resolve))
+      const port = Number(node.addresses()[0]!.split('/')[4])
+      net
+        .connect(port, '127.0.0.1')
+        .on('error', () => {})
+        .unref()
+      await node.set('device_state', 'Custom:brief', 'INUSE', { ttlMs: 60_000 })
+      for (const call of [node.check(), node.settled(), node.roundTrips(), node.until(() => false)])
+        call.catch(() => {})
+      await new Promise((resolve) => setTimeout(resolve, 100))
+    })
+    expect(await server.run(leftovers)).toEqual([])
+  })
+
+  test('of a node that probes the port of a server that has gone', async (t) => {
+    if (!has('root', 'ip', 'nft')) t.skip()
+    const [here, there] = new Lan(t, 2).hosts as [string, string]
+    const [server, other] = (await startAll(t, [{ host: here }, { host: there }])) as [
+      Server,
+      Server,
+    ]
+    ip(
+      `netns exec ${there} nft table inet t { chain c { type filter hook input priority 0 ; tcp flags syn drop ; } ; }`,
+    )
+    other.signal('SIGKILL')
+    await server.until(({ node }) => node.members()[1]?.connected === false)
+    expect(await server.run(leftovers)).toEqual([])
+  })
+
+  test('of a node that has just sent its first query', async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    const server = await Server.start(t, { host, mdns: true })
+    expect(await server.run(leftovers)).toEqual([])
+  })
+
+  test('of a node that is given values while it stops', async (t) => {
+    const server = await Server.start(t, { mdns: false })
+    await server.run(async ({ node }) => {
+      const stopped = node.stop()
+      await node.set('device_state', 'Custom:late', 'INUSE', { ttlMs: 60_000 }).catch(() => {})
+      await stopped
+    })
+    expect(await server.run(leftovers)).toEqual([])
+  })
+})
+
+test('a peer is found by a name that needs the search domain', async (t) => {
+  const [here, there] = new Lan(t, 2).hosts as [string, string]
+  giveFiles(t, here, { 'resolv.conf': 'nameserver 10.77.0.2\nsearch office.example\n' })
+  const other = await Server.start(t, { host: there })
+  await other.run(() => {
+    const socket = process
+      .getBuiltinModule('dgram')
+      .createSocket('udp4', (query, { port, address }) => {
+        const end = query.indexOf(0, 12) + 5
+        const isKnown = query.includes('\x04pbx2\x06office\x07example\0\0\x01')
+        const head = Buffer.from([
+          query[0]!,
+          query[1]!,
+          0x81,
+          0x80,
+          0,
+          1,
+          0,
+          Number(isKnown),
+          0,
+          0,
+          0,
+          0,
+        ])
+        const record = Buffer.from(
+          isKnown ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 10, 77, 0, 2] : [],
+        )
+        socket.send([head, query.subarray(12, end), record], port, address)
+      })
+    socket.bind(53)
+  })
+  const server = await Server.start(t, { host: here, peers: ['pbx2'] })
+  await expect.poll(() => server.run(hasJoined, 2)).toBe(true)
+})
+
+describe('a peer is found by its name without getent', () => {
+  async function findByName(t: TestContext, server: Server, there: string): Promise<void> {
+    await Server.start(t, { host: there })
+    await server.run(({ node }) => node.usePeers(['other.example']))
+    await expect.poll(() => server.run(hasJoined, 2), { timeout: 20_000 }).toBe(true)
+  }
+
+  test('under the permission model of Node.js', async (t) => {
+    const [here, there] = new Lan(t, 2).hosts as [string, string]
+    giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
+    const flags = process.allowedNodeEnvironmentFlags
+    const nodeFlags = [
+      flags.has('--permission') ? '--permission' : '--experimental-permission',
+      ...(flags.has('--allow-net') ? ['--allow-net'] : []),
+      `--allow-fs-read=${root}/*`,
+      '--no-warnings',
+    ]
+    await findByName(t, await Server.start(t, { host: here, nodeFlags }), there)
+  })
+
+  test('if getent does not know ahosts', async (t) => {
+    const [here, there] = new Lan(t, 2).hosts as [string, string]
+    giveFiles(t, here, { hosts: '10.77.0.2 other.example\n' })
+    const getent = join(directory, 'getent')
+    writeFileSync(getent, '#!/bin/sh\necho "Unknown database: $1" >&2\nexit 1\n', { mode: 0o755 })
+
+    // "ip netns exec" has given the server a mount namespace of its own.
+    const server = await Server.start(t, { host: here })
+    const pid = await server.run(() => process.pid)
+    const mount = ['mount', '--bind', getent, '/usr/bin/getent']
+    execFileSync('nsenter', [`--target=${pid}`, '--mount', ...mount])
+    await findByName(t, server, there)
+  })
+})
+
+test('the lookups of 200 peer names start one process in a turn of the event loop', async (t) => {
+  const [host] = new Lan(t, 1).hosts as [string]
+  const names = Array.from({ length: 200 }, (_, index) => `pbx${index}.example`)
+  giveFiles(t, host, { hosts: names.map((name) => `10.77.0.1 ${name}\n`).join('') })
+  const server = await Server.start(t, { host })
+
+  const mostInTurn = await server.run(async ({ node }, peers) => {
+    const { setImmediate: nextTurn } = process.getBuiltinModule('timers/promises')
+    let started = 0
+    process.getBuiltinModule('diagnostics_channel').subscribe('child_process', () => {
+      started += 1
+    })
+
+    node.usePeers(peers)
+    let most = 0
+    for (let before = 0; before < peers.length;) {
+      await nextTurn()
+      most = Math.max(most, started - before)
+      before = started
+    }
+    return most
+  }, names)
+  expect(mostInTurn).toBe(1)
+})
+
+test('a server whose cable is pulled says so, among the causes that look alike', async (t) => {
+  const [host] = new Lan(t, 1).hosts as [string]
+  // Without its other end, the card has an address and no carrier.
+  ip(`-n ${host.replace(/-1$/, '')} link set port0 down`)
+  const server = await Server.start(t, { host, mdns: true })
+  await expect
+    .poll(() => server.run(({ warnings }) => warnings))
+    .toEqual([expect.stringMatching(/only a loopback address\. Check the cable/)])
+})
+
+test('the reducer of the manual runs when it is bundled as the manual says, and a bundle with LevelDB in it says what is wrong', () => {
+  const cwd = mkdtempSync(join(directory, 'app-'))
+  const [modules, recipe] = [join(cwd, 'node_modules'), example('library.md', 'npx esbuild')]
+  mkdirSync(join(modules, 'lampfield'), { recursive: true })
+  writeFileSync(join(modules, 'lampfield/index.ts'), `export * from '${root}/src/index.ts'`)
+  for (const name of ['classic-level', '.bin'])
+    symlinkSync(join(root, 'node_modules', name), join(modules, name))
+  writeFileSync(join(cwd, 'app.ts'), example('library.md', 'entries.reduce'))
+  const run = (build: string): { stdout: string; stderr: string } =>
+    spawnSync('sh', ['-ec', `${build}\nnode app.mjs`], { cwd, encoding: 'utf8' })
+  expect(run(recipe).stdout).toBe('0.5\n')
+  const { stderr } = run(recipe.replace('--external:classic-level', ''))
+  expect(stderr).toMatch(
+    /^LampfieldError: the package classic-level.* cannot be loaded .*--external:classic-level/m,
+  )
+})

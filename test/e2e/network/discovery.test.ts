@@ -1,0 +1,161 @@
+/** What `@libp2p/mdns` does without its supplement, and how many packets both of them send. */
+import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
+import { hash } from 'node:crypto'
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as dns from 'dns-packet'
+import type { Plugin } from 'esbuild'
+import { expect, test, type TestContext } from 'vitest'
+import { ControlClient } from '../../../src/control/client/client.ts'
+import { bundle, bundleRevision, bundleVariant } from '../../support/bundle.ts'
+import { ip, Lan, route } from '../../support/lan.ts'
+import { has, makeDirectory } from '../../support/machine.ts'
+import { pass, until } from '../../support/wait.ts'
+import { Server } from '../../support/servers.ts'
+
+const directory = makeDirectory()
+
+const withoutSupplement: Plugin = {
+  name: 'without-supplement',
+  setup(build) {
+    const contents = 'export class MdnsSupplement { start() {} stop() {} }'
+    build.onLoad({ filter: /mdns-supplement\.ts$/ }, () => ({ contents }))
+  },
+}
+
+const programs = {
+  '@libp2p/mdns alone': await bundleVariant('src/cli/main.ts', [withoutSupplement]),
+  'release 0.2': await bundleRevision('0348c29'),
+  'release 0.3': await bundleRevision('c085828'),
+  'release 0.4': await bundleRevision('a9c76c5'),
+  'release 0.5': await bundleRevision('999e915'),
+  'release 0.6': await bundleRevision('aa0db69'),
+}
+type Program = keyof typeof programs
+
+const serviceTagOf = (cluster: string): string =>
+  `_lampfield-${hash('sha1', cluster).slice(0, 8)}._udp.local`
+
+function run(t: TestContext, host: string, ...args: readonly string[]): ChildProcess {
+  const child = spawn('ip', ['netns', 'exec', host, process.execPath, ...args], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  t.onTestFinished(() => void child.kill('SIGKILL'))
+  return child
+}
+
+async function startDaemon(t: TestContext, host: string, program: Program): Promise<ControlClient> {
+  const client = new ControlClient(join(directory, host))
+  const flags = ['--data-dir', client.dataDirectory, '--log-level', 'error']
+  run(t, host, programs[program], 'start', ...flags)
+  await until(() => client.node().then(Boolean, () => false))
+  return client
+}
+
+/** Two hosts on an ordinary IPv4 network. */
+function twoHosts(t: TestContext): [string, string] {
+  const { hosts } = new Lan(t, 2)
+  for (const host of hosts) ip(`-n ${host} route add default dev eth0`)
+  return hosts as [string, string]
+}
+
+const alone = '@libp2p/mdns alone'
+const releases = (Object.keys(programs) as Program[]).filter((program) => program !== alone)
+
+test.for<[finder: Program, found: Program, first: 'finder' | 'found']>([
+  [alone, alone, 'finder'],
+  [alone, alone, 'found'],
+  ...releases.map((release): [Program, Program, 'found'] => [release, alone, 'found']),
+  ...releases.map((release): [Program, Program, 'found'] => [alone, release, 'found']),
+])('%s finds %s, when the %s one starts first', async ([finder, found, first], t) => {
+  if (!has('root', 'nft')) t.skip()
+  const [here, there] = twoHosts(t)
+  // Only the finder can dial.
+  const rule = 'type filter hook input priority 0; tcp flags & (syn | ack) == syn drop;'
+  execFileSync('ip', ['netns', 'exec', here, 'nft', `table inet t { chain c { ${rule} }; }`])
+
+  const starts = [() => startDaemon(t, here, finder), () => startDaemon(t, there, found)]
+  const [startFirst, startSecond] = first === 'finder' ? starts : starts.toReversed()
+  const earlier = await startFirst!()
+  await earlier.setDeviceState('PJSIP/alice', 'INUSE')
+  // A node answers once a second, and has just answered its own query.
+  await pass(1000)
+  const later = await startSecond!()
+
+  const stateOf = async () => (await later.deviceState('PJSIP/alice')).state
+  await expect.poll(stateOf, { timeout: 20_000 }).toBe('INUSE')
+})
+
+test('an answer by unicast makes a node dial only if it comes from the local network', async (t) => {
+  const lans = ['10.77.0', '10.78.0'].map(
+    (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
+  )
+  route(t, lans)
+  const [here, near, far] = lans.flatMap(({ hosts }) => hosts) as [string, string, string]
+  const server = await Server.start(t, { host: here, cluster: 'office', mdns: true })
+
+  for (const host of [far, near]) {
+    const other = await Server.start(t, {
+      host,
+      cluster: 'office',
+      name: host === far ? 'far' : 'near',
+    })
+    const address = await other.run(({ node }) => `${node.addresses()[0]}/p2p/${node.peer}`)
+    const name = serviceTagOf('office')
+    const answer = dns.encode({
+      type: 'response',
+      answers: [
+        { name, type: 'PTR', data: `other.${name}` },
+        { name: `other.${name}`, type: 'TXT', data: `dnsaddr=${address}` },
+      ],
+    })
+    await other.run((_, packet) => {
+      process.getBuiltinModule('dgram').createSocket('udp4').send(packet, 5353, '10.77.0.1')
+    }, answer)
+  }
+
+  const names = () => server.run(({ node }) => node.members().map(({ name }) => name))
+  await expect.poll(names).toContain('near')
+  await pass(1000)
+  expect(await names()).not.toContain('far')
+})
+
+/** The UDP packets that the host of a process has sent, over IPv4 and IPv6. */
+function packetsSentBy({ pid }: ChildProcess): number {
+  const [, ip4] = /^Udp: \d+ \d+ \d+ (\d+)/m.exec(readFileSync(`/proc/${pid}/net/snmp`, 'utf8'))!
+  const [, ip6] = /^Udp6OutDatagrams\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/net/snmp6`, 'utf8'))!
+  return Number(ip4) + Number(ip6)
+}
+
+const nodeCount = Number(process.env['SERVERS'] ?? 30)
+
+test(`${nodeCount} nodes send few packets at rest, and under a flood of queries`, async (t) => {
+  const [here, there] = twoHosts(t)
+  const crowd = run(t, here, await bundle('test/support/mdns-nodes.ts'), String(nodeCount))
+  await once(crowd.stdout!, 'data')
+  await pass(3000)
+
+  const packetsPerSecond = async (phase: string, seconds: number): Promise<number> => {
+    const before = packetsSentBy(crowd)
+    await pass(1000 * seconds)
+    const rate = (packetsSentBy(crowd) - before) / seconds
+    process.stderr.write(`${nodeCount} nodes ${phase}: ${rate.toFixed(1)} packets a second\n`)
+    return rate
+  }
+  // Each node queries once a minute. About three nodes answer in a second, and one announces.
+  const rateMax = nodeCount / 60 + 10
+  expect(await packetsPerSecond('at rest', nodeCount / 5)).toBeLessThan(rateMax)
+
+  const query = dns.encode({
+    type: 'query',
+    questions: [{ name: serviceTagOf('crowd'), type: 'PTR' }],
+  })
+  const flood = `const socket = dgram.createSocket('udp4')
+    setInterval(() => socket.send(Buffer.from('${query.toString('hex')}', 'hex'), 5353, '224.0.0.251'), 10)
+    console.log('flooding')`
+  await once(run(t, there, '-e', flood).stdout!, 'data')
+  const flooded = await packetsPerSecond('under 100 queries a second', nodeCount / 5)
+  expect(flooded).toBeLessThan(rateMax)
+  expect(flooded, 'the nodes still answer').toBeGreaterThan(1)
+})

@@ -1,0 +1,67 @@
+/** An administrator knows each port that a node listens on. */
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { bundle, bundleRevision } from '../../support/bundle.ts'
+import { Lan } from '../../support/lan.ts'
+import { has, makeDirectory } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
+import { until } from '../../support/wait.ts'
+
+const directory = makeDirectory()
+const today = await bundle('src/cli/main.ts')
+
+/**
+ * Runs a node on a host until it has started. Returns the TCP ports that were open, and its log.
+ */
+async function run(program: string, host: string, ...flags: readonly string[]) {
+  const start = [process.execPath, program, 'start', '--data-dir', join(directory, host), ...flags]
+  const node = spawn('ip', ['netns', 'exec', host, ...start], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  const exit = once(node, 'exit')
+  let log = ''
+  node.stdout.on('data', (part) => (log += part))
+  try {
+    await until(() => log.includes('is open: everyone'))
+    const sockets = execFileSync('ip', ['netns', 'exec', host, 'ss', '-Hltn'], { encoding: 'utf8' })
+    const ports = new Set(sockets.match(/(?<=:)\d+(?= )/g)!.map(Number))
+    return { ports: [...ports].sort((a, b) => a - b), log }
+  } finally {
+    node.kill()
+    await exit
+  }
+}
+
+test.runIf(has('root', 'ip'))(
+  'a new data directory listens on one port, also at its second start',
+  async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    for (let start = 0; start < 2; start++) {
+      const { ports, log } = await run(today, host)
+      expect(ports).toEqual([4001])
+      expect(log).toContain('listens on TCP port 4001 for other nodes, UDP port 5353 for mDNS')
+    }
+  },
+)
+
+test.runIf(has('root', 'ip'))(
+  'a data directory of 0.5.0 keeps both ports and names them, until the manual closes one',
+  async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    const before = await run(await bundleRevision('999e915'), host)
+    expect(before.ports).toHaveLength(2)
+
+    for (let start = 0; start < 2; start++) {
+      const { ports, log } = await run(today, host)
+      expect(ports).toEqual(before.ports)
+      expect(log).toContain(`listens on TCP port 4001 and ${ports[1]} for other nodes`)
+    }
+
+    const config = join(directory, 'lampfield.conf')
+    writeFileSync(config, example('security.md', 'listen = '))
+    expect((await run(today, host, '--config', config)).ports).toEqual([4001])
+  },
+)

@@ -1,0 +1,237 @@
+/**
+ * Nodes with the arguments, variables, users and files that compose.yaml and kubernetes.yaml name.
+ * No engine for containers takes part. `UPDATES=30` makes a long run of rolling updates.
+ */
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { parse, parseAllDocuments } from 'yaml'
+import { bundle } from '../../support/bundle.ts'
+import { has, makeDirectory } from '../../support/machine.ts'
+import { blocksOf, example, read } from '../../support/manual-pages.ts'
+import { until } from '../../support/wait.ts'
+import {
+  ContainerNetwork,
+  imageUser,
+  startProcess,
+  type Container,
+} from '../../support/pbx/container-network.ts'
+import { plain } from '../../support/pbx/plain.ts'
+import type { Kind } from '../../support/pbx/server.ts'
+
+const updates = Number(process.env['UPDATES'] ?? 1)
+const [forCompose, forKubernetes] = [makeDirectory(), makeDirectory()]
+
+/** Runs commands of the manual in a directory. Returns a reader of the files that they made. */
+async function prepare(directory: string, commands: string): Promise<(name: string) => string> {
+  const lampfield = `lampfield() { '${process.execPath}' '${await bundle('src/cli/main.ts')}' "$@"; }`
+  execFileSync('sh', ['-ec', `${lampfield}\n${commands}`], {
+    cwd: directory,
+    env: { PATH: process.env['PATH'] },
+  })
+  return (name) => readFileSync(join(directory, name), 'utf8')
+}
+
+/** Puts files of root on a file system that cannot be written. */
+async function mount(
+  { system }: Container,
+  directory: string,
+  files: Record<string, string>,
+  group: number,
+  mode: string,
+): Promise<void> {
+  await system.run(`mkdir -p ${directory} && mount -t tmpfs -o mode=755 tmpfs ${directory}`)
+  for (const [name, text] of Object.entries(files)) await system.write(`${directory}/${name}`, text)
+  await system.run(
+    `cd ${directory} && chown 0:${group} * && chmod ${mode} * && mount -o remount,ro ${directory}`,
+  )
+}
+
+const makeVolume = ({ system }: Container) =>
+  system.run(`install -d -o ${imageUser.uid} -g ${imageUser.gid} -m 700 /var/lib/lampfield`)
+
+const pbx = (include: string): Kind => ({
+  suite: plain.suite,
+  files: {
+    'pjsip.conf': `[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n${include}`,
+    'extensions.conf': plain.files['extensions.conf']!,
+  },
+})
+
+describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
+  test('the nodes of compose.yaml meet behind the name of their service', async (t) => {
+    const { services, secrets } = parse(read('src/packaging/compose.yaml'))
+    const [[name, service]] = Object.entries<any>(services) as [[string, any]]
+    const file = await prepare(forCompose, example('containers.md', 'chgrp'))
+    // Compose mounts the file of the host as it is.
+    const [secret] = service.secrets
+    const [group, mode] = execFileSync('stat', ['-c', '%g %a', secrets[secret].file], {
+      cwd: forCompose,
+    })
+      .toString()
+      .trim()
+      .split(' ')
+    const network = new ContainerNetwork(t, service.deploy.replicas)
+    const nodes = []
+    while (nodes.length < service.deploy.replicas) {
+      const container = await network.create(name, pbx(''), false)
+      await mount(
+        container,
+        '/run/secrets',
+        { [secret]: file(secrets[secret].file) },
+        Number(group),
+        mode!,
+      )
+      await makeVolume(container)
+      await container.system.run(
+        'mount --bind /var/lib/lampfield /var/lib/lampfield && mount -o remount,bind,ro /',
+      )
+      nodes.push(
+        startProcess(container, {
+          args: service.command,
+          env: service.environment,
+          group: Number(service.group_add[0]),
+        }),
+      )
+    }
+    for (const node of nodes) {
+      await expect.poll(() => node.exec('check --others 2')).toMatch(/all agree$/)
+      expect(await node.exec(service.healthcheck.test.slice(2).join(' '))).not.toMatch(
+        /is open|exit \d$/,
+      )
+    }
+  })
+
+  test(
+    'rolling updates of kubernetes.yaml lose nothing, and leave no server dead',
+    { timeout: 300_000 + updates * 120_000 },
+    async (t) => {
+      const [service, deployment] = parseAllDocuments(read('src/packaging/kubernetes.yaml')).map(
+        (document) => document.toJS(),
+      )
+      const { containers, initContainers, volumes, securityContext } = deployment.spec.template.spec
+      const [[asterisk], [sidecar]] = [containers, initContainers]
+      // So it stops after Asterisk, and no stall makes the pod unready.
+      expect([sidecar.restartPolicy, sidecar.readinessProbe, sidecar.livenessProbe]).toEqual([
+        'Always',
+        undefined,
+        undefined,
+      ])
+      expect(service.spec).toMatchObject({
+        clusterIP: 'None',
+        publishNotReadyAddresses: true,
+        selector: deployment.spec.template.metadata.labels,
+      })
+      expect(deployment.spec.strategy.rollingUpdate).toEqual({ maxSurge: 1, maxUnavailable: 0 })
+      const file = await prepare(forKubernetes, example('containers.md', 'asterisk config'))
+      /** The files that "kubectl create" of the manual puts into a secret or a config map. */
+      const filesOf = (name: string): Record<string, string> => {
+        const line = new RegExp(`kubectl create .* ${name} (.*)`).exec(
+          read('src/manual/containers.md'),
+        )![1]!
+        return Object.fromEntries(line.match(/(?<==)\S+/g)!.map((each) => [each, file(each)]))
+      }
+      const network = new ContainerNetwork(t, deployment.spec.replicas + 1)
+
+      const startPod = async () => {
+        const container = await network.create(
+          service.metadata.name,
+          pbx('#include lampfield/pjsip.conf\n'),
+          false,
+        )
+        const { fsGroup } = securityContext
+        for (const { name, mountPath } of [...asterisk.volumeMounts, ...sidecar.volumeMounts]) {
+          const { secret, configMap } = volumes.find((volume: any) => volume.name === name)
+          if (secret !== undefined)
+            await mount(
+              container,
+              mountPath,
+              filesOf(secret.secretName),
+              fsGroup,
+              secret.defaultMode.toString(8),
+            )
+          else if (configMap !== undefined)
+            await mount(container, mountPath, filesOf(configMap.name), fsGroup, '644')
+          else await container.system.run(`install -d -g ${fsGroup} -m 2777 ${mountPath}`)
+        }
+        const node = startProcess(container, {
+          args: sidecar.args,
+          env: Object.fromEntries(sidecar.env.map(({ name, value }: any) => [name, value])),
+          user: { uid: sidecar.securityContext.runAsUser, gid: sidecar.securityContext.runAsGroup },
+          group: fsGroup,
+        })
+        const probe = async ({ httpGet: { path, port } }: any): Promise<boolean> => {
+          const ask = `exec 3<>/dev/tcp/${container.address}/${port}; printf "GET ${path} HTTP/1.0\\r\\n\\r\\n" >&3; head -1 <&3`
+          return (await container.system.run(`bash -c '${ask}' || true`)).includes(' 200 ')
+        }
+        await until(() => probe(sidecar.startupProbe))
+        await container.system.startAsterisk()
+        return { ...container, ...node }
+      }
+
+      const pods: Awaited<ReturnType<typeof startPod>>[] = []
+      while (pods.length < deployment.spec.replicas) pods.push(await startPod())
+      for (const pod of pods)
+        await expect.poll(() => pod.exec('check --others 2')).toMatch(/all agree$/)
+      await pods[0]!.system.console('devstate change Custom:night INUSE')
+      await expect.poll(() => pods[1]!.exec('get Custom:night')).toBe('INUSE')
+      await pods[1]!.exec('mwi set 100@default 2 1')
+
+      for (let update = 1; update <= updates; update += 1) {
+        for (const old of pods.slice()) {
+          pods.push(await startPod())
+          await old.system.killAsterisk()
+          await old.terminate()
+          await old.remove()
+          pods.shift()
+        }
+        for (const pod of pods) {
+          expect(
+            [await pod.exec('get Custom:night'), await pod.exec('mwi get 100@default')],
+            `update ${update}`,
+          ).toEqual(['INUSE', '2 new, 1 old'])
+          await expect.poll(() => pod.system.device('Custom:night')).toBe('INUSE')
+          await expect
+            .poll(() => pod.exec('check --others 2'), { message: `update ${update}` })
+            .toMatch(/all agree$/)
+        }
+      }
+    },
+  )
+
+  test('Asterisk in another container is known by name to a node on two networks, also after either one is replaced', async (t) => {
+    const network = new ContainerNetwork(t, 2, 'Docker')
+    const conf = blocksOf('src/manual/containers.md').find(({ text }) =>
+      text.includes('sip_listen'),
+    )!.text
+    const startNode = async () => {
+      const container = await network.create('lampfield', pbx(''), false)
+      await container.system.write('/etc/lampfield/lampfield.conf', conf)
+      // Docker resolves the own name of a container to its address on the first network.
+      await container.system.run(
+        'ip address add 172.30.0.2/24 dev lo; echo 172.30.0.2 lampfield >>/etc/hosts',
+      )
+      await makeVolume(container)
+      return { ...container, ...startProcess(container, { args: ['start', '--no-mdns'], env: {} }) }
+    }
+    let node = await startNode()
+    const kind = pbx(await node.exec('asterisk config'))
+    let asterisk = await network.create('asterisk', kind, true)
+    const expectFlow = async (name: string): Promise<void> => {
+      await asterisk.system.console(`devstate change Custom:from-${name} INUSE`)
+      await expect.poll(() => node.exec(`get Custom:from-${name}`)).toBe('INUSE')
+      await node.exec(`set PJSIP/to-${name} RINGING`)
+      await expect.poll(() => asterisk.system.device(`PJSIP/to-${name}`)).toBe('RINGING')
+      await expect.poll(() => node.exec('asterisk status')).not.toMatch(/exit \d$/)
+    }
+    await expectFlow('first')
+    await asterisk.remove()
+    await expect.poll(() => node.exec('get Custom:from-first')).toBe('INVALID')
+    asterisk = await network.create('asterisk', kind, true)
+    await expectFlow('second')
+    await node.remove()
+    node = await startNode()
+    await expectFlow('third')
+  })
+})

@@ -1,0 +1,74 @@
+/**
+ * `npm run screenshot [FILE]` renews the picture in README: the page of one of three daemons on
+ * loopback, with the lamps of an office.
+ */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { chromium } from 'playwright-core'
+import { ControlClient } from '../../../src/control/client/client.ts'
+import type { DeviceState } from '../../../src/index.ts'
+import { cli, startNode, type StartedNode } from '../../support/cli.ts'
+import { until } from '../../support/wait.ts'
+
+const [path = 'src/control/page/screenshot.png'] = process.argv.slice(2)
+/** The phones that are not idle, by extension. */
+const calls: Record<number, DeviceState> = {
+  102: 'INUSE',
+  103: 'RINGING',
+  107: 'ONHOLD',
+  108: 'INUSE',
+  109: 'BUSY',
+  111: 'UNAVAILABLE',
+  115: 'INUSE',
+  118: 'RINGING',
+  120: 'ONHOLD',
+  125: 'INUSE',
+}
+
+const directory = mkdtempSync(join(tmpdir(), 'lampfield-screenshot-'))
+const browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
+const nodes: StartedNode[] = []
+try {
+  const key = join(directory, 'key')
+  await cli(['keygen', key])
+  const clients: ControlClient[] = []
+  for (const name of ['pbx1', 'pbx2', 'pbx3']) {
+    const joining =
+      clients.length === 0
+        ? ['--http', '127.0.0.1:0']
+        : ['--peer', (await clients[0]!.node()).addresses[0]!]
+    nodes.push(
+      await startNode(join(directory, name), [
+        '--name',
+        name,
+        '--cluster',
+        'office',
+        '--key-file',
+        key,
+        ...joining,
+      ]),
+    )
+    clients.push(new ControlClient(join(directory, name)))
+  }
+  await until(
+    async () =>
+      (await cli(['check', '--others', '2', '--data-dir', join(directory, 'pbx1')])).code === 0,
+  )
+  await clients[0]!.setDeviceState('Custom:night', 'NOT_INUSE')
+  for (let number = 101; number <= 136; number += 1)
+    await clients[number % 3]!.setDeviceState(`PJSIP/${number}`, calls[number] ?? 'NOT_INUSE')
+  await clients[1]!.setDeviceState('Custom:door', 'RINGING')
+
+  const page = await browser.newPage({ viewport: { width: 1200, height: 720 } })
+  await page.goto(/the page is at (http[^\s"]+)/.exec(nodes[0]!.log())![1]!)
+  await page.locator('.lamp[data-device="Custom:door"]').waitFor()
+  await until(async () => (await page.locator('.map line').count()) === 3)
+  await page.screenshot({ path })
+  process.stdout.write(
+    `${path} shows ${await page.getByRole('img', { name: /servers alive/ }).getAttribute('aria-label')}\n`,
+  )
+} finally {
+  await Promise.all([browser.close(), ...nodes.map((node) => node.stop())])
+  rmSync(directory, { recursive: true, force: true })
+}

@@ -1,0 +1,135 @@
+/**
+ * Whatever the programs and the libraries of releases 0.3.2 to 0.6.0 offer, those of today offer
+ * too. `compat` holds what each thing does.
+ */
+import { execFile, spawn } from 'node:child_process'
+import { dirname, join } from 'node:path'
+import { promisify } from 'node:util'
+import { expect, test, type TestContext } from 'vitest'
+import { bundle, bundleRevision } from '../../support/bundle.ts'
+import { freePort, makeDirectory } from '../../support/machine.ts'
+import { until } from '../../support/wait.ts'
+
+const directory = makeDirectory()
+const releases = [
+  await bundleRevision('c085828'),
+  await bundleRevision('a9c76c5'),
+  await bundleRevision('999e915'),
+  await bundleRevision('aa0db69'),
+]
+const programs = [await bundle('src/cli/main.ts'), ...releases]
+
+const output = async (program: string, ...args: readonly string[]): Promise<string> =>
+  (await promisify(execFile)(process.execPath, [program, ...args])).stdout
+const found = (text: string, pattern: RegExp): string[] =>
+  [...text.matchAll(pattern)].map(([, name]) => name!)
+
+/** `least` shows that each earlier release was read at all. */
+function expectKept([today, ...earlier]: readonly (readonly string[])[], least: number): void {
+  for (const before of earlier) {
+    expect(new Set(before).size).toBeGreaterThan(least)
+    expect(before.filter((name) => !today!.includes(name))).toEqual([])
+  }
+}
+
+/** A command, its flags, and the same of the commands below it. */
+async function commandsOf(program: string, words: readonly string[] = []): Promise<string[]> {
+  const help = await output(program, ...words, '--help')
+  const names = found(help, /^ {2}(?:-\w, )?(--?[a-z][\w-]*)/gm).map((flag) =>
+    [...words, flag].join(' '),
+  )
+  const [, list = ''] = /^Commands:\n([^]*?)(?:\n\n|$(?![^]))/m.exec(help) ?? []
+  for (const word of found(list, /^ {2}([a-z][\w-]*)/gm))
+    if (word !== 'help') names.push(...(await commandsOf(program, [...words, word])))
+  return names
+}
+
+test('each command and flag is kept', async () => {
+  expectKept(await Promise.all(programs.map((program) => commandsOf(program))), 60)
+})
+
+test('each setting is kept', async () => {
+  const settingsOf = (sample: string): string[] =>
+    sample
+      .split(/^;? ?(?=\[\w+\]$)/m)
+      .flatMap((section) =>
+        found(section, /^;? ?(\w+) =/gm).map((name) => `${section.split('\n')[0]} ${name}`),
+      )
+  expectKept(
+    await Promise.all(
+      programs.map(async (program) => settingsOf(await output(program, 'config', 'sample'))),
+    ),
+    25,
+  )
+})
+
+/**
+ * The routes with their parameters, the fields of their answers, and the metrics of a running node.
+ */
+async function servedBy(program: string, t: TestContext): Promise<string[]> {
+  const port = await freePort()
+  const flags = [
+    '--data-dir',
+    join(directory, String(port)),
+    '--no-mdns',
+    '--listen',
+    '127.0.0.1:0',
+    '--http',
+    `127.0.0.1:${port}`,
+  ]
+  const node = spawn(process.execPath, [program, 'start', ...flags], { stdio: 'ignore' })
+  t.onTestFinished(() => void node.kill('SIGKILL'))
+  const get = (path: string): Promise<Response> => fetch(`http://127.0.0.1:${port}${path}`)
+  await until(() => get('/healthz').then(Boolean, () => false))
+  const { paths } = (await (await get('/api/v1/openapi.json')).json()) as {
+    paths: Record<string, Record<string, any>>
+  }
+  const fieldsOf = (schema: unknown): string[] =>
+    typeof schema === 'object' && schema !== null
+      ? Object.entries(schema).flatMap(([key, part]) => [
+          ...(key === 'properties' ? Object.keys(part) : []),
+          ...fieldsOf(part),
+        ])
+      : []
+  const routes = Object.entries(paths).flatMap(([path, methods]) =>
+    Object.entries(methods).flatMap(([method, { parameters = [], responses }]) =>
+      [
+        '',
+        ...parameters.map(({ name }: { name: string }) => `?${name}`),
+        ...fieldsOf(responses),
+      ].map((part) => `${method} ${path} ${part}`),
+    ),
+  )
+  return [
+    ...routes,
+    ...found(await (await get('/metrics')).text(), /^# TYPE (lampfield_\w+ \w+)/gm),
+  ]
+}
+
+test('each route, parameter, field and metric is kept', async (t) => {
+  expectKept(await Promise.all(programs.map((program) => servedBy(program, t))), 200)
+})
+
+test('each export of the library is kept, with its methods', async () => {
+  const exportsOf = async (source: string): Promise<string[]> => {
+    const exported = {
+      ...(await import(join(source, 'index.ts'))),
+      ...(await import(join(source, 'testing.ts'))),
+    }
+    const cluster = new exported.VirtualCluster({ seed: 1 })
+    const classes = {
+      ...exported,
+      VirtualLan: cluster.hub.constructor,
+      VirtualServer: (await cluster.add(1))[0].constructor,
+    }
+    return Object.entries<any>(classes).flatMap(([name, value]) => [
+      name,
+      ...Object.getOwnPropertyNames(value.prototype ?? {}).map((member) => `${name}.${member}`),
+    ])
+  }
+  const sources = [
+    join(import.meta.dirname, '../../../src'),
+    ...releases.map((program) => join(dirname(program), '../../src')),
+  ]
+  expectKept(await Promise.all(sources.map(exportsOf)), 70)
+})

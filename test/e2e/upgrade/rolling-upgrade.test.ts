@@ -1,0 +1,339 @@
+/**
+ * Servers are upgraded one by one, so the program of an earlier release and that of today share a
+ * cluster for days.
+ */
+import { spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { join } from 'node:path'
+
+import { setTimeout } from 'node:timers/promises'
+import { expect, test, type TestContext } from 'vitest'
+import { version } from '../../../src/cluster/version.ts'
+import { ControlClient } from '../../../src/control/client/client.ts'
+import type { DeviceState } from '../../../src/index.ts'
+import { entityIdOf, VirtualCluster } from '../../../src/testing.ts'
+import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
+import { bundle, bundleRevision } from '../../support/bundle.ts'
+import { cli } from '../../support/cli.ts'
+import { makeDirectory } from '../../support/machine.ts'
+import { until } from '../../support/wait.ts'
+import { ip, Lan } from '../../support/lan.ts'
+
+const directory = makeDirectory()
+const today = await bundle('src/cli/main.ts')
+const release02 = await bundleRevision('0348c29')
+const release03 = await bundleRevision('c085828')
+const release04 = await bundleRevision('a9c76c5')
+const release05 = await bundleRevision('999e915')
+const release06 = await bundleRevision('aa0db69')
+
+/** A host with a data directory. Any release of the program can run there. */
+class Host {
+  readonly client: ControlClient
+  #process: ChildProcess | undefined
+
+  constructor(
+    readonly test: TestContext,
+    readonly host: string,
+    readonly flags: readonly string[] = [],
+  ) {
+    this.client = new ControlClient(join(directory, host))
+  }
+
+  /** Resolves when the node answers. */
+  async start(program: string): Promise<void> {
+    const command = ['netns', 'exec', this.host, process.execPath, program, 'start']
+    const flags = [
+      '--data-dir',
+      this.client.dataDirectory,
+      '--name',
+      this.host,
+      '--log-level',
+      'error',
+      ...this.flags,
+    ]
+    const started = (this.#process = spawn('ip', [...command, ...flags], {
+      stdio: ['ignore', 'inherit', 'inherit'],
+    }))
+    this.test.onTestFinished(() => void started.kill('SIGKILL'))
+    await until(async () => {
+      expect(started.exitCode, 'the program runs').toBe(null)
+      return this.client.node().then(
+        () => true,
+        () => false,
+      )
+    })
+  }
+
+  async stop(signal: NodeJS.Signals): Promise<void> {
+    this.#process!.kill(signal)
+    await once(this.#process!, 'exit')
+  }
+
+  shows(device: string, state: DeviceState): Promise<void> {
+    return until(async () => (await this.client.deviceState(device)).state === state)
+  }
+}
+
+test.for([
+  ['the release 0.2 joins a server of today', release02, today],
+  ['a server of today joins the release 0.2', today, release02],
+  ['the release 0.3 joins a server of today', release03, today],
+  ['a server of today joins the release 0.3', today, release03],
+  ['the release 0.4 joins a server of today', release04, today],
+  ['a server of today joins the release 0.4', today, release04],
+  ['the release 0.5 joins a server of today', release05, today],
+  ['a server of today joins the release 0.5', today, release05],
+  ['the release 0.6 joins a server of today', release06, today],
+  ['a server of today joins the release 0.6', today, release06],
+] as const)(
+  '%s: each has the states of the other, and sees its death',
+  { timeout: 120_000 },
+  async ([, joining, waiting], t) => {
+    const { hosts } = new Lan(t, 2)
+    const key = join(directory, `${hosts[0]}.key`)
+    await cli(['keygen', key])
+    const [a, b] = hosts.map((host) => new Host(t, host, ['--key-file', key])) as [Host, Host]
+    await a.start(waiting)
+    // It asks for what was set before it came.
+    for (let number = 0; number < 50; number += 1)
+      await a.client.setDeviceState(`PJSIP/${number}`, 'INUSE')
+    await a.client.setMailbox('100@default', { newMessages: 1, oldMessages: 0 })
+    await b.start(joining)
+    await b.shows('PJSIP/0', 'INUSE')
+    await b.shows('PJSIP/49', 'INUSE')
+    await until(async () => (await b.client.mailbox('100@default'))?.new_messages === 1)
+    await b.client.setDeviceState('PJSIP/0', 'RINGING')
+    await a.shows('PJSIP/0', 'RINGINUSE')
+    for (const { client } of [a, b]) {
+      expect(await client.check()).toMatchObject({
+        agreed: true,
+        members: [{ verdict: 'agrees' }],
+        alarms: [],
+      })
+      const { members } = await client.roundTrips(3)
+      expect(members.map(({ changeMs }) => changeMs.length)).toEqual([3])
+    }
+
+    await a.stop('SIGKILL')
+    await b.shows('PJSIP/49', 'INVALID')
+    await a.start(waiting)
+    await a.shows('PJSIP/0', 'RINGING')
+    await b.stop('SIGKILL')
+    await a.shows('PJSIP/0', 'INVALID')
+  },
+)
+
+/** How long the lamps of some hosts differed at a stretch from what their programs had set. */
+class Comparison {
+  /** What is true now. A host can show the state before until the change has arrived. */
+  readonly lamps: Map<string, DeviceState> = new Map()
+  /** A node that stops can take a change and cut off its answer. Then either state is right. */
+  readonly #unanswered = new Map<string, DeviceState>()
+  longestMs = 0
+  #wrongSince = new Map<string, number>()
+  #isOver = false
+  readonly #done: Promise<unknown>
+
+  constructor(hosts: readonly Host[]) {
+    this.#done = Promise.all(hosts.map((host) => this.#watch(host)))
+  }
+
+  /** Changes a lamp and notes what to expect. A node that is being replaced may miss the change. */
+  async set({ client }: Host, lamp: string, state: DeviceState): Promise<void> {
+    try {
+      await client.setDeviceState(lamp, state)
+      this.lamps.set(lamp, state)
+      this.#unanswered.delete(lamp)
+    } catch (error) {
+      const { cause } = error as { cause?: NodeJS.ErrnoException }
+      if (cause?.code === 'ECONNRESET') this.#unanswered.set(lamp, state)
+    }
+  }
+
+  async end(): Promise<void> {
+    this.#isOver = true
+    await this.#done
+  }
+
+  async #watch({ host, client }: Host): Promise<void> {
+    while (!this.#isOver) {
+      const now = performance.now()
+      const expected = [...this.lamps]
+      // A host whose program is being replaced shows nothing.
+      const shown = await client.deviceStates('Custom:lamp*').catch(() => undefined)
+      for (const [lamp, state] of expected) {
+        const key = `${host} ${lamp}`
+        const states = [state, this.#unanswered.get(lamp)]
+        const isRight =
+          shown === undefined ||
+          shown.some((each) => each.name === lamp && states.includes(each.state)) ||
+          this.lamps.get(lamp) !== state
+        if (isRight) this.#wrongSince.delete(key)
+        else {
+          const since = this.#wrongSince.get(key) ?? now
+          this.#wrongSince.set(key, since)
+          this.longestMs = Math.max(this.longestMs, performance.now() - since)
+        }
+      }
+      await setTimeout(20)
+    }
+  }
+}
+
+test.for([
+  ['0.2', release02],
+  ['0.3', release03],
+  ['0.4', release04],
+  ['0.5', release05],
+  ['0.6', release06],
+] as const)(
+  'three servers of %s are upgraded one after the other while states change, and no lamp is wrong for longer',
+  async ([, release], t) => {
+    const lan = new Lan(t, 3)
+    // Servers of release 0.2 find each other only by a default route.
+    for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
+    const hosts = lan.hosts.map((host) => new Host(t, host))
+    const hasOthers = async ({ client }: Host): Promise<boolean> =>
+      (await client.members()).filter(({ status, complete }) => status === 'alive' && complete)
+        .length === 2
+    await Promise.all(hosts.map((host) => host.start(release)))
+    for (const host of hosts) await until(() => hasOthers(host))
+    const comparison = new Comparison(hosts)
+    let isOver = false
+    // One program on each host changes a lamp. While the node is being replaced, it tries again.
+    const programs = hosts.map(async (host, index) => {
+      for (let turn = 0; !isOver; turn += 1) {
+        await comparison.set(host, `Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
+        await setTimeout(300)
+      }
+    })
+    await until(() => comparison.lamps.size === 3)
+    let restartMs = 0
+    for (const host of hosts) {
+      await setTimeout(2000)
+      const startedAt = performance.now()
+      // systemd sends it for a restart.
+      await host.stop('SIGUSR2')
+      await host.start(today)
+      await until(() => hasOthers(host))
+      restartMs = Math.max(restartMs, performance.now() - startedAt)
+    }
+    await setTimeout(2000)
+    isOver = true
+    await Promise.all(programs)
+    await comparison.end()
+    process.stderr.write(
+      `a restart took up to ${Math.round(restartMs)} ms, and a lamp was wrong for up to ${Math.round(comparison.longestMs)} ms\n`,
+    )
+    expect(comparison.longestMs).toBeLessThan(restartMs)
+    for (const { client } of hosts) {
+      expect(await client.check()).toMatchObject({ agreed: true, members: [{}, {}] })
+      expect((await client.members()).map((member) => member.version)).toEqual([
+        version,
+        version,
+        version,
+      ])
+    }
+  },
+)
+
+test.for(['0348c29', 'c085828'])(
+  'a node of %s is not disturbed by shared texts, and passes them on',
+  async (revision, t) => {
+    const lan = new Lan(t, 3)
+    const [first, second, between] = lan.hosts as [string, string, string]
+    lan.separate([first, second])
+    const [a, b] = [first, second].map(
+      (host) => new Host(t, host, ['--peer', '10.77.0.3:4001']),
+    ) as [Host, Host]
+    const old = new Host(t, between, ['--listen', '10.77.0.3:4001'])
+    await old.start(await bundleRevision(revision))
+    await Promise.all([a.start(today), b.start(today)])
+    await a.client.putValue('desk/104', '5001')
+    await a.client.setDeviceState('Custom:job', 'INUSE', 600_000)
+    await until(async () => (await b.client.value('desk/104'))?.value === '5001')
+    await b.client.deleteValue('desk/104')
+    await until(async () => (await a.client.value('desk/104')) === undefined)
+    await old.shows('Custom:job', 'INUSE')
+    // An earlier release passes on values in a sync, but signs of life only by gossip, so they can
+    // arrive a heartbeat later.
+    for (const { client } of [a, b])
+      await until(
+        async () =>
+          (await client.members()).filter(({ status }) => status === 'alive').length === 2,
+      )
+    expect(await old.client.check()).toMatchObject({
+      agreed: true,
+      members: [{ verdict: 'agrees' }, { verdict: 'agrees' }],
+      alarms: [],
+    })
+  },
+)
+
+test.for([
+  ['0.4', release04],
+  ['0.5', release05],
+  ['0.6', release06],
+] as const)(
+  'the release %s and a server of today share texts, their deletion and their expiry, and keep them over the upgrade',
+  async ([, release], t) => {
+    const [old, upgraded] = new Lan(t, 2).hosts.map((host) => new Host(t, host)) as [Host, Host]
+    const bothShow = async (...keys: readonly string[]): Promise<void> => {
+      for (const { client } of [old, upgraded]) {
+        await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)
+        await expect
+          .poll(() => client.check())
+          .toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
+      }
+    }
+    await Promise.all([old.start(release), upgraded.start(today)])
+    for (const key of ['old/1', 'old/2']) await old.client.putValue(key, 'x')
+    await upgraded.client.importValues(['new/1', 'new/2'].map((key) => ({ key, value: 'x' })))
+    await old.client.putValue('old/brief', 'x', 600_000)
+    await upgraded.client.putValue('new/brief', 'x', 600_000)
+    await bothShow('new/1', 'new/2', 'new/brief', 'old/1', 'old/2', 'old/brief')
+    await old.client.deleteValue('new/2')
+    await upgraded.client.deleteValue('old/2')
+    await old.client.putValue('old/brief', 'x', 500)
+    await upgraded.client.putValue('new/brief', 'x', 500)
+    await bothShow('new/1', 'old/1')
+    await old.stop('SIGUSR2')
+    await old.start(today)
+    await bothShow('new/1', 'old/1')
+  },
+)
+
+test.for(['0348c29', 'c085828', 'a9c76c5', '999e915', 'aa0db69'])(
+  'a node of %s keeps no key that was withdrawn in a burst',
+  async (revision) => {
+    const earlier = (await import(
+      await bundleRevision(revision, 'index')
+    )) as typeof import('../../../src/index.ts')
+    for (let seed = 1; seed <= 10; seed += 1) {
+      const cluster = new VirtualCluster({ seed })
+      const [{ node: writer } = expect.unreachable()] = await cluster.add(1)
+      const network = new VirtualNetwork(cluster.hub, 'earlier')
+      const clock = network.clock({ clockOffsetMs: 0, workMs: 0 })
+      const reader = earlier.createNode({
+        name: 'earlier',
+        entityId: entityIdOf(2),
+        clock,
+        network: () => network,
+      })
+      await cluster.letRun(reader.start())
+      await cluster.pass(3000)
+      for (let burst = 0; burst < 25; burst += 1) {
+        for (let change = 0; change < 300; change += 1) {
+          const [device, chance] = [`PJSIP/${Math.floor(cluster.random() * 500)}`, cluster.random()]
+          if (chance < 0.2) void writer.unset('device_state', device)
+          else void writer.set('device_state', device, chance < 0.6 ? 'INUSE' : 'NOT_INUSE')
+        }
+        await cluster.pass(50)
+        expect(reader.list('device_state'), `seed ${seed}, burst ${burst}`).toEqual(
+          writer.list('device_state'),
+        )
+      }
+    }
+  },
+)

@@ -1,0 +1,487 @@
+/**
+ * Random histories of two or three PBX servers in virtual time: `npm run simulate:bridge --
+ * [histories] [first seed] [--verbose]`. People and programs change switches, forwardings and
+ * mailboxes, while Asterisks and nodes restart at any moment. They check invariant 11: a shared
+ * switch or a mailbox changes only when a person or a program changed it.
+ */
+import assert, { AssertionError } from 'node:assert/strict'
+import { parseArgs } from 'node:util'
+import type { Node } from '../../../src/cluster/node.ts'
+import type { DeviceState } from '../../../src/model/device-state.ts'
+import type { MailboxCounts } from '../../../src/model/mailbox.ts'
+import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
+import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
+import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+
+const switches = ['Custom:DAYNIGHT10', 'Custom:shift']
+const mailboxes = ['100@default', '101@default']
+/** Do not disturb and the forwarding of a user. */
+const userKeys = ['DND/104', 'CF/104']
+/** A lamp of each server that a program sets. */
+const door = 'Custom:door'
+
+/** A change on an undisturbed server has reached its node within this time. */
+const arrivalMs = 500
+
+/** A person or a program changed a switch or a mailbox. */
+interface Act {
+  readonly site: VirtualSite
+  readonly key: string
+  readonly value: string
+  readonly atMs: number
+  /** The node heard of it at once. */
+  isHeard: boolean
+  /** An entry stands for it. */
+  isUsed: boolean
+}
+
+const textOf = (value: unknown): string =>
+  typeof value === 'object'
+    ? `${(value as MailboxCounts).newMessages}/${(value as MailboxCounts).oldMessages}`
+    : String(value)
+const countsText = (counts: Counts | undefined): string => `${counts?.new ?? 0}/${counts?.old ?? 0}`
+
+class History {
+  readonly #cluster: VirtualCluster
+  readonly #isVerbose: boolean
+  readonly #sites: VirtualSite[] = []
+  readonly #isStorageShared: boolean
+  /** Since all servers last agreed. */
+  #acts: Act[] = []
+  /**
+   * Users are halfway through a change of lamp and key. It ends with the process of their Asterisk.
+   */
+  readonly #halves = new Set<{ readonly site: VirtualSite }>()
+  readonly #restarted = new Set<VirtualSite>()
+  /** What they agreed on. */
+  readonly #agreed = new Map<string, string>()
+  /** Entries that were checked. A node publishes them again when it starts. */
+  readonly #entries = new Set<string>()
+  /** The states that the phones of a server have had since its node started. */
+  readonly #phoneStates = new Map<VirtualSite, Set<string>>()
+  readonly #violations: string[] = []
+
+  constructor(seed: number, isVerbose: boolean) {
+    this.#cluster = new VirtualCluster({ seed })
+    this.#isVerbose = isVerbose
+    this.#isStorageShared = this.#chance(0.2)
+  }
+
+  async run(): Promise<void> {
+    await this.#install()
+    for (let round = 0; round < 4; round++) {
+      await this.#calm()
+      for (let steps = this.#pick([2, 4, 8, 16]); steps > 0; steps--) {
+        await this.#step(this.#pick(this.#sites))
+        await this.#pass(
+          this.#chance(0.03) ? 40_000 : this.#cluster.random() * this.#pick([5, 100, 2000, 5000]),
+        )
+      }
+    }
+    await this.#calm()
+  }
+
+  async #install(): Promise<void> {
+    const spool = this.#isStorageShared ? new Map<string, Counts>() : undefined
+    const mailboxStorage = this.#isStorageShared ? 'shared' : 'separate'
+    for (const server of await this.#cluster.add(this.#pick([2, 2, 3]), {
+      latestDevices: switches,
+      channels: ['device_state', 'mwi', 'shared_db'],
+      clusterKey: new Uint8Array(32),
+    })) {
+      await server.stop()
+      const version = this.#pick([16, 22] as const)
+      const site = new VirtualSite(
+        server,
+        {
+          mailboxStorage,
+          follow: ['dnd', 'forwarding'],
+          credentials: { username: 'node', password: 'secret' },
+        },
+        { version, spool },
+      )
+      const { asterisk } = site
+      this.#sites.push(site)
+      for (let phone = this.#pick([1, 9, 40]); phone > 0; phone--)
+        asterisk.own.set(this.#phoneOf(site, phone), 'NOT_INUSE')
+      for (const mailbox of mailboxes) asterisk.spool.set(mailbox, { new: 0, old: 0 })
+      asterisk.own.set(switches[0]!, this.#pick(['INUSE', 'NOT_INUSE']))
+      const poll = (): void => {
+        if (asterisk.isBooted) asterisk.poll()
+        this.#cluster.clock.after(10_000, poll)
+      }
+      if (version > 16) poll()
+    }
+  }
+
+  async #step(site: VirtualSite): Promise<void> {
+    const { asterisk, bridge } = site
+    const steps: (readonly [
+      isPossible: boolean,
+      weight: number,
+      name: string,
+      run: () => unknown,
+    ])[] = [
+      [asterisk.isBooted, 5, 'a person sets a switch', () => this.#setSwitch(site)],
+      [asterisk.isBooted, 4, 'a message is left or heard', () => this.#useMailbox(site)],
+      [asterisk.isBooted, 5, 'a user sets a switch', () => this.#setUserSwitch(site)],
+      [asterisk.isBooted, 2, 'calls', () => this.#call(site)],
+      [asterisk.isBooted, 1, 'core reload', () => asterisk.reload()],
+      [asterisk.isBooted, 1, 'voicemail reload', () => asterisk.reloadVoicemail()],
+      [asterisk.isBooted, 1, 'Asterisk is overloaded', () => this.#overload(site)],
+      [asterisk.isRunning, 2, 'Asterisk is killed', () => this.#killAsterisk(site)],
+      [
+        asterisk.isRunning,
+        2,
+        'Asterisk restarts',
+        () => (this.#killAsterisk(site), this.#startAsterisk(site)),
+      ],
+      [!asterisk.isRunning, 12, 'Asterisk starts', () => this.#startAsterisk(site)],
+      [bridge !== undefined, 2, 'a program sets something', () => this.#runProgram(site)],
+      [bridge !== undefined, 2, 'the node is killed', () => (this.#disturb(site), site.killNode())],
+      [
+        bridge !== undefined,
+        2,
+        'the node stops',
+        () => (this.#disturb(site), site.stopNode({ returns: this.#chance(0.5) })),
+      ],
+      [
+        bridge !== undefined,
+        1,
+        'the power fails',
+        () => (this.#killAsterisk(site), site.killNode({ power: true })),
+      ],
+      [bridge === undefined, 6, 'the node starts', () => this.#startNode(site)],
+      [true, 0.5, 'the server is cut off', () => this.#cluster.hub.partition([site.server.name])],
+      [true, 0.5, 'the network is mended', () => this.#cluster.hub.heal()],
+    ]
+    const possible = steps.filter(([isPossible]) => isPossible)
+    let rest = this.#cluster.random() * possible.reduce((sum, [, weight]) => sum + weight, 0)
+    const [, , name, run] = possible.find(([, weight]) => (rest -= weight) < 0)!
+    this.#log(site, `${name} (${bridge?.status().link ?? 'no node'})`)
+    await run()
+  }
+
+  // People and programs
+
+  #setSwitch(site: VirtualSite): void {
+    const [device, state] = [this.#pick(switches), this.#pick<DeviceState>(['INUSE', 'NOT_INUSE'])]
+    if (site.asterisk.own.get(device) === state) return site.asterisk.set(device, state)
+    this.#act(site, device, state)
+    // As the feature code of FreePBX does.
+    if (device === switches[0])
+      site.asterisk.database.set('DAYNIGHT/C10', state === 'INUSE' ? 'NIGHT' : 'DAY')
+    site.asterisk.set(device, state)
+  }
+
+  /** Lamp and key change in any order, and with any delay. */
+  #setUserSwitch(site: VirtualSite): void {
+    const { asterisk } = site
+    const key = this.#pick(userKeys)
+    const [kind, value] =
+      key === 'DND/104'
+        ? (['dnd', this.#pick(['YES', ''])] as const)
+        : (['forwarding', this.#pick(['0301', '+49302', ''])] as const)
+    const lamp = `Custom:${key.replace('/', '')}`
+    const delayMs = this.#cluster.random() * this.#pick([0, 0, 20, 20, 100, 2000, 20_000])
+    const isAnnounced =
+      (asterisk.own.get(lamp) === 'BUSY') !== (value !== '') &&
+      delayMs <= 100 &&
+      this.#halves.size === 0
+    const setKey = (): void => {
+      const before = asterisk.database.get(key) ?? ''
+      // A key is found later if its lamp stays as it is, or changes at another time.
+      if (before !== value)
+        this.#act(site, key, value).isHeard &&= isAnnounced && (before === '' || value === '')
+      asterisk.setKey(kind, '104', value)
+    }
+    const setLamp = (): void => asterisk.setLamp(kind, '104', value !== '')
+    // Nothing tells of a key that has never had a lamp.
+    const [first, second] =
+      this.#chance(0.5) && (delayMs === 0 || asterisk.own.has(lamp))
+        ? [setKey, setLamp]
+        : [setLamp, setKey]
+    first()
+    if (delayMs === 0) return second()
+    this.#log(
+      site,
+      `  ${first === setKey ? 'the lamp' : 'the key'} of ${key} follows in ${Math.round(delayMs)} ms`,
+    )
+    const half = { site }
+    this.#halves.add(half)
+    this.#cluster.clock.after(delayMs, () => this.#halves.delete(half) && second())
+  }
+
+  #useMailbox(site: VirtualSite): void {
+    const [mailbox, fresh] = [this.#pick(mailboxes), this.#pick([0, 0, 1, 2, 3])]
+    if (site.asterisk.spool.get(mailbox)!.new !== fresh) this.#act(site, mailbox, `${fresh}/0`)
+    site.asterisk.setMailbox(mailbox, fresh)
+  }
+
+  #runProgram(site: VirtualSite): void {
+    const { node } = site
+    const [key, state] = [
+      this.#pick([...switches, ...mailboxes, door, door]),
+      this.#pick<DeviceState>(['INUSE', 'NOT_INUSE']),
+    ]
+    if (key === door)
+      return void (this.#chance(0.3)
+        ? node.unset('device_state', door)
+        : node.set('device_state', door, state))
+    // On shared storage the next poll corrects a program.
+    if (mailboxes.includes(key) && this.#isStorageShared) return
+    this.#act(site, key, switches.includes(key) ? state : '0/0').isHeard = true
+    void (switches.includes(key)
+      ? node.set('device_state', key, state)
+      : node.set('mwi', key, { newMessages: 0, oldMessages: 0 }))
+  }
+
+  #call(site: VirtualSite): void {
+    const phone = this.#phoneOf(site, 1)
+    const call = ['RINGING', 'INUSE', 'NOT_INUSE'] as const
+    for (let change = this.#pick([1, 2, 3, 30]); change > 0; change--) {
+      const state = call[(call.indexOf(site.asterisk.own.get(phone) as 'INUSE') + 1) % call.length]!
+      this.#phoneStates.get(site)?.add(`${phone} ${state}`)
+      site.asterisk.set(phone, state)
+    }
+  }
+
+  #phoneOf(site: VirtualSite, number: number): string {
+    return `PJSIP/${100 * (this.#sites.indexOf(site) + 1) + number}`
+  }
+
+  #act(site: VirtualSite, key: string, value: string): Act {
+    const { asterisk, bridge } = site
+    const isHeard =
+      bridge?.status().link === 'in step' && asterisk.backlog === 0 && !asterisk.isOverloaded
+    const act = { site, key, value, atMs: this.#cluster.clock.now(), isHeard, isUsed: false }
+    this.#log(site, `  ${key} = ${value}`)
+    this.#acts.push(act)
+    return act
+  }
+
+  // Faults
+
+  #disturb(site: VirtualSite): void {
+    for (const act of this.#acts)
+      if (act.site === site && this.#cluster.clock.now() - act.atMs < arrivalMs) act.isHeard = false
+  }
+
+  #overload(site: VirtualSite): void {
+    this.#disturb(site)
+    site.asterisk.isOverloaded = true
+    this.#cluster.clock.after(
+      this.#pick([1000, 8000, 35_000]),
+      () => (site.asterisk.isOverloaded = false),
+    )
+  }
+
+  #killAsterisk(site: VirtualSite): void {
+    this.#disturb(site)
+    this.#restarted.add(site)
+    for (const half of this.#halves) if (half.site === site) this.#halves.delete(half)
+    site.asterisk.kill()
+  }
+
+  async #startAsterisk(site: VirtualSite): Promise<void> {
+    await site.asterisk.start(this.#cluster.random() * this.#pick([100, 5000]))
+  }
+
+  async #startNode(site: VirtualSite): Promise<void> {
+    this.#phoneStates.set(
+      site,
+      new Set(Array.from(site.asterisk.own, ([device, state]) => `${device} ${state}`)),
+    )
+    await site.startNode((node) => this.#watch(site, node))
+  }
+
+  // Checks
+
+  /** Checks each entry that a node writes. */
+  #watch(site: VirtualSite, node: Node): void {
+    node.addEventListener('entry', ({ detail: { entity, key, value, time } }) => {
+      if (entity !== node.entity || value === undefined || site.node !== node) return
+      const text = textOf(value)
+      if (key.startsWith('PJSIP/')) {
+        // While it stands by, the entries of its entity can be those of the run that has just lost
+        // power.
+        if (
+          node.own('device_state', key) !== undefined &&
+          !this.#phoneStates.get(site)!.has(`${key} ${text}`)
+        )
+          this.#violate(site, `publishes ${key} ${text} of a call that ended before it started`)
+        return
+      }
+      const name = `${entity} ${key} ${text} ${time}`
+      if (key === door || /^Custom:(DND|CF)/.test(key) || this.#entries.has(name)) return
+      this.#entries.add(name)
+      this.#log(site, `  publishes ${key} = ${text} at ${time}`)
+      // What a server has at its installation replaces nothing.
+      if (time === 0) return
+      const acts = this.#acts.filter((act) => act.key === key)
+      if (this.#isStorageShared && mailboxes.includes(key)) {
+        if (
+          text !== countsText(site.asterisk.spool.get(key)) &&
+          !acts.some((act) => act.value === text)
+        )
+          this.#violate(site, `brings back ${key} ${text}`)
+        return
+      }
+      const act = acts.find((each) => each.site === site && each.value === text && !each.isUsed)
+      if (act === undefined)
+        this.#violate(site, `sets ${key} to ${text}, and no person or program did`)
+      else act.isUsed = true
+    })
+  }
+
+  /** Mends everything, and checks what all servers show then. */
+  async #calm(): Promise<void> {
+    this.#log(undefined, 'everything is mended')
+    this.#cluster.hub.heal()
+    for (const site of this.#sites) {
+      site.asterisk.isOverloaded = false
+      if (!site.asterisk.isRunning) await this.#startAsterisk(site)
+      if (site.bridge === undefined) await this.#startNode(site)
+    }
+    await this.#cluster.settle(60_000)
+    await this.#cluster.until(() => this.#halves.size === 0, 20_000, 100)
+    await this.#pass(12_000)
+    // A poll makes a lamp blink on its own server. A lamp that differs from its key is corrected
+    // after some seconds.
+    await this.#cluster.until(() => this.#differences().length === 0, 8000, 50)
+    assert(this.#differences().length === 0, this.#differences().join('; '))
+    for (const key of [...switches, ...mailboxes, ...userKeys]) {
+      const value = this.#valueOf(this.#sites[0]!.node, key)
+      const allowed = this.#allowed(key)
+      assert(
+        allowed === undefined || allowed.includes(value),
+        `${key} is ${value}, and must be ${allowed?.join(' or ')}`,
+      )
+      this.#agreed.set(key, value)
+    }
+    this.#acts = []
+    this.#restarted.clear()
+  }
+
+  #valueOf(node: Node, key: string): string {
+    if (userKeys.includes(key)) return node.get('shared_db', key) ?? ''
+    return textOf(node.get(mailboxes.includes(key) ? 'mwi' : 'device_state', key))
+  }
+
+  /**
+   * Where an Asterisk shows something else than the cluster has, or the cluster something else than
+   * the phones.
+   */
+  #differences(): string[] {
+    const [{ node: first }] = this.#sites as [VirtualSite]
+    const phones = this.#sites.flatMap(({ asterisk }) =>
+      [...asterisk.own].filter(([device]) => device.startsWith('PJSIP/')),
+    )
+    const lamps = [
+      ...phones,
+      ...[...switches, door].map(
+        (device) => [device, first.get('device_state', device) ?? 'UNKNOWN'] as const,
+      ),
+    ]
+    return this.#sites.flatMap(({ asterisk, bridge, server }) => {
+      const shown = [
+        ['link', bridge!.status().link, 'in step'],
+        ['the problems', bridge!.status().problems.join(' '), ''],
+        ...lamps.map(([device, state]) => [
+          device,
+          asterisk.device(device).replace('INVALID', 'UNKNOWN'),
+          state,
+        ]),
+        ...mailboxes.map((mailbox) => [
+          mailbox,
+          countsText(asterisk.mailboxes.get(mailbox)),
+          this.#valueOf(first, mailbox),
+        ]),
+        ...userKeys.flatMap((key) => [
+          [key, asterisk.database.get(key) ?? '', this.#valueOf(first, key)],
+          [
+            `the lamp of ${key} on:`,
+            asterisk.device(`Custom:${key.replace('/', '')}`) === 'BUSY',
+            this.#valueOf(first, key) !== '',
+          ],
+        ]),
+        [
+          'DAYNIGHT/C10',
+          asterisk.database.get('DAYNIGHT/C10'),
+          this.#valueOf(first, switches[0]!) === 'INUSE' ? 'NIGHT' : 'DAY',
+        ],
+      ]
+      return shown
+        .filter(([, is, must]) => is !== must)
+        .map(([what, is, must]) => `${server.name} has ${what} ${is}, and not ${must}`)
+    })
+  }
+
+  /** The values that a key can have after the acts. Undefined at the installation. */
+  #allowed(key: string): string[] | undefined {
+    const agreed = this.#agreed.get(key)
+    if (agreed === undefined) return undefined
+    const acts = this.#acts.filter((act) => act.key === key)
+    const last = acts.at(-1)
+    if (last === undefined) return [agreed]
+    const areInOrder = acts.every(
+      ({ isHeard, atMs }, index) =>
+        isHeard && atMs - (acts[index - 1]?.atMs ?? -arrivalMs) >= arrivalMs,
+    )
+    // A node that was away finds a single change. Only that of a switch can be lost with the
+    // process of Asterisk.
+    const isFound =
+      acts.length === 1 && (mailboxes.includes(key) || !this.#restarted.has(last.site))
+    return areInOrder || isFound ? [last.value] : [agreed, ...acts.map(({ value }) => value)]
+  }
+
+  #violate(site: VirtualSite, what: string): void {
+    this.#violations.push(`${site.server.name} ${what}`)
+  }
+
+  // Chance and time
+
+  async #pass(ms: number): Promise<void> {
+    await this.#cluster.pass(ms)
+    assert(this.#violations.length === 0, `invariant 11: ${this.#violations[0]}`)
+  }
+
+  #chance(probability: number): boolean {
+    return this.#cluster.random() < probability
+  }
+
+  #pick<Item>(items: readonly Item[]): Item {
+    return items[Math.floor(this.#cluster.random() * items.length)]!
+  }
+
+  #log(site: VirtualSite | undefined, text: string): void {
+    if (this.#isVerbose)
+      process.stdout.write(
+        `${(this.#cluster.clock.now() / 1000).toFixed(3)} ${site?.server.name ?? ''} ${text}\n`,
+      )
+  }
+}
+
+/** Rejects if the history of this seed breaks an invariant. */
+export const simulate = (seed: number, isVerbose = false): Promise<void> =>
+  new History(seed, isVerbose).run()
+
+if (process.argv[1] === import.meta.filename) {
+  const flag = { type: 'boolean', default: false } as const
+  const { positionals, values } = parseArgs({
+    allowPositionals: true,
+    options: { verbose: flag, first: flag },
+  })
+  const [histories = 100, first = 1] = positionals.map(Number)
+  let failed = 0
+  for (let seed = first; seed < first + histories && !(failed > 0 && values.first); seed++) {
+    await simulate(seed, values.verbose).catch((error: Error) => {
+      failed++
+      process.stdout.write(
+        `seed ${seed}: ${error instanceof AssertionError ? error.message : error.stack}\n`,
+      )
+    })
+  }
+  process.stdout.write(`${failed} of ${histories} histories failed\n`)
+  process.exitCode = failed === 0 ? 0 : 1
+}

@@ -1,0 +1,304 @@
+/**
+ * Random histories of lasting values: deletions, lifetimes and signals, with partitions, pauses,
+ * absences of days, clocks that jump, compactions, earlier releases, and disks that are damaged,
+ * lost or restored. `npm run simulate -- --lasting` runs them.
+ */
+import { createNode, defineChannel } from 'lampfield'
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { ids, LastingOracle, settleMs, type Host, type Write } from '../oracle/lasting.ts'
+import { partsOf } from '../oracle/server.ts'
+import { libraryOf, type Release } from '../../support/releases.ts'
+
+/** It is not on disk, so a restart loses what a node knows of it. */
+const notes = defineChannel({
+  name: 'notes',
+  value: (value): value is string => typeof value === 'string',
+  lasting: true,
+})
+const dayMs = 86_400_000
+
+/** Throws if invariant 1, 12, 13 or 16 does not hold. */
+export async function simulateLasting(
+  seed: number,
+  { steps = 40, isVerbose = false } = {},
+): Promise<void> {
+  await new History(new VirtualCluster({ seed }), isVerbose).run(steps)
+}
+
+type Action = readonly [weight: number, (host: Host) => unknown]
+
+class History {
+  readonly #cluster: VirtualCluster
+  readonly #isVerbose: boolean
+  readonly #hosts: Host[] = []
+  readonly #oracle: LastingOracle
+  /** With a small limit, deletions are forgotten all the time. */
+  readonly #deletionsMax: number
+  /** The last server begins with it. */
+  readonly #earlierRelease: Release | undefined
+  #relay: VirtualServer | undefined
+
+  readonly #actions: readonly Action[] = [
+    [16, (host) => this.#set(host)],
+    [8, (host) => this.#delete(host)],
+    [10, (host) => (host.isRunning ? this.#end(host) : this.#start(host))],
+    [2, () => this.#abortSignal()],
+    [
+      4,
+      ({ server }) =>
+        this.#cluster.hub.partition([server.name, this.#pick(this.#hosts).server.name]),
+    ],
+    [3, () => this.#settle(settleMs)],
+    [2, (host) => this.#missetClock(host)],
+    [1, () => this.#correctClocks()],
+    [1, (host) => this.#pause(host)],
+    [1, (host) => this.#compact(host)],
+    [1, () => this.#spendWeekend()],
+  ]
+
+  constructor(cluster: VirtualCluster, isVerbose: boolean) {
+    this.#cluster = cluster
+    this.#isVerbose = isVerbose
+    this.#earlierRelease = cluster.random() < 0.3 ? this.#pick(['0.4', '0.5'] as const) : undefined
+    // A copy that release 0.4 has kept lacks its dot, so only the deletion itself defeats it.
+    this.#deletionsMax = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
+    const forgetsDeletions = this.#deletionsMax <= 2
+    this.#oracle = new LastingOracle(cluster.clock, this.#hosts, { forgetsDeletions }, (...what) =>
+      this.#log(...what),
+    )
+  }
+
+  async run(steps: number): Promise<void> {
+    const cluster = this.#cluster
+    const { random } = cluster
+    const lots = this.#actions.flatMap(([weight, action]) =>
+      Array.from({ length: weight }, () => action),
+    )
+
+    await this.#addServers()
+    for (let step = 0; step < steps; step += 1) {
+      await this.#pick(lots)(this.#pick(this.#hosts))
+      await cluster.pass(this.#pick([1, 50, 1500 * random(), 3000 * random()]))
+      this.#oracle.checkStep()
+    }
+
+    for (const host of this.#hosts) {
+      if (host.release !== undefined && host.isRunning) await this.#end(host)
+      host.release = undefined
+      if (!host.isRunning) await this.#start(host)
+    }
+    for (const { binding } of this.#oracle.boundWrites()) binding?.abort()
+    await this.#settle(32_000)
+    this.#oracle.checkEnd(await cluster.letRun(this.#hosts[0]!.server.node.check()))
+  }
+
+  async #addServers(): Promise<void> {
+    const cluster = this.#cluster
+    const deletionsMax = this.#deletionsMax
+    const hasRelay = cluster.random() < 0.3
+    const names = Array.from(
+      { length: this.#pick([2, 3, 3, 4]) },
+      (_, index) => `server${index + 1}`,
+    )
+    for (const a of hasRelay ? names : []) for (const b of names) cluster.hub.firewall(a, b)
+
+    const servers = await cluster.add(names.length, {
+      channels: ['shared_db', notes],
+      deletionsMax,
+    })
+    if (hasRelay) [this.#relay] = await cluster.add(1, { channels: ['device_state'], deletionsMax })
+    this.#log(names.length, 'servers', hasRelay ? 'behind a relay' : '', 'remember', deletionsMax)
+
+    for (const server of servers) {
+      const host: Host = { server, isRunning: true, knows: new Set(), release: undefined }
+      this.#hosts.push(host)
+      this.#oracle.watch(host, server.node)
+    }
+
+    const last = this.#hosts.at(-1)!
+    if (this.#earlierRelease !== undefined) {
+      await last.server.stop()
+      last.release = this.#earlierRelease
+      await this.#start(last, { upgrade: 0 })
+    }
+    await cluster.pass(1000)
+  }
+
+  // Writes
+
+  #set(host: Host): void {
+    if (!host.isRunning) return
+    const { node, name } = host.server
+    const id = this.#pick(ids)
+    const value = `v${this.#oracle.writes.length}`
+    const victim = this.#oracle.shownBy(host, id)
+
+    // Release 0.4 passes a value on without its lifetime.
+    const canEnd = this.#earlierRelease !== '0.4'
+    const ttlMs = canEnd ? this.#pick([undefined, undefined, 5000, 30_000]) : undefined
+    const binding = canEnd && this.#cluster.random() < 0.15 ? new AbortController() : undefined
+    void node.set(...partsOf(id), value, { ttlMs, signal: binding?.signal })
+
+    const { entries } = node.explain(...partsOf(id))
+    const { time } = entries.find((entry) => entry.name === name && entry.value === value)!
+    this.#record(host, { id, value, time, victim, ttlMs, binding })
+  }
+
+  #delete(host: Host): void {
+    const id = this.#pick(ids)
+    const victim = host.isRunning ? this.#oracle.shownBy(host, id) : undefined
+    if (victim === undefined) return
+    void host.server.node.unset(...partsOf(id))
+
+    // Only the disk tells the time of a deletion. Otherwise it is later than its victim, and may be
+    // later than all.
+    const saved = host.server.disk.get(`entry/${partsOf(id).join('/')}`) ?? []
+    const [, time = Infinity] = saved as [null?, number?]
+    this.#record(host, { id, value: undefined, time, victim })
+  }
+
+  #record(host: Host, write: Omit<Write, 'at' | 'node' | 'expiresAt' | 'isMisdated'>): void {
+    const { name, node } = host.server
+    this.#log(
+      name,
+      'writes',
+      write.id,
+      write.value,
+      'at',
+      write.time,
+      write.ttlMs,
+      write.binding && 'with a signal',
+    )
+    this.#oracle.onWrite(host, { ...write, node })
+  }
+
+  #abortSignal(): void {
+    this.#pick(this.#oracle.boundWrites())?.binding?.abort()
+  }
+
+  /** So many overwritten values make the feed compact itself. */
+  async #compact({ server, isRunning }: Host): Promise<void> {
+    if (!isRunning) return
+    this.#log(server.name, 'compacts its feed')
+    for (let number = 0; number < 120; number += 1) {
+      void server.node.set('notes', 'busy', String(number))
+      if (number % 30 === 0) await this.#cluster.pass(20)
+    }
+  }
+
+  // Servers
+
+  async #start(host: Host, { upgrade = 0.3 } = {}): Promise<void> {
+    const { server } = host
+    if (this.#cluster.random() < upgrade) host.release = undefined
+    server.release = host.release === undefined ? createNode : await libraryOf(host.release)
+    this.#log(server.name, 'starts', host.release)
+
+    this.#oracle.onReturn()
+    await server.start({}, (node) => this.#oracle.watch(host, node))
+    host.isRunning = true
+  }
+
+  async #end(host: Host): Promise<void> {
+    const { server } = host
+    const { random } = this.#cluster
+    host.isRunning = false
+    if (random() < 0.5) await server.stop()
+    else server.kill({ power: random() < 0.5 })
+    await this.#cluster.pass(0)
+    host.knows = new Set([...host.knows].filter(({ id }) => id.startsWith('shared_db')))
+
+    const fate = this.#pick([
+      'kept',
+      'kept',
+      'copied',
+      'copied',
+      'restored',
+      'damaged',
+      'lost',
+    ] as const)
+    this.#log(server.name, 'ends, and its disk is', fate)
+    if (fate === 'copied') host.backup = { disk: new Map(server.disk), knows: [...host.knows] }
+    if (fate === 'restored') this.#replaceDisk(host, host.backup)
+    if (fate === 'lost') this.#replaceDisk(host, undefined)
+    if (fate === 'damaged') this.#damageDisk(host)
+  }
+
+  #replaceDisk(host: Host, backup: Host['backup']): void {
+    host.server.disk.clear()
+    for (const [name, value] of backup?.disk ?? []) host.server.disk.set(name, value)
+    host.knows = new Set(backup?.knows)
+  }
+
+  /** The store leaves a damaged record out. */
+  #damageDisk(host: Host): void {
+    const { disk, name } = host.server
+    const record = this.#pick([...disk.keys()].filter((each) => each.includes('shared_db')))
+    const [value] = (disk.get(record) ?? []) as unknown[]
+    this.#oracle.onDamage(value)
+    disk.delete(record)
+    host.knows = new Set()
+    this.#log(name, 'loses the record', record)
+  }
+
+  /** Another server writes meanwhile, and its message waits. */
+  async #pause({ server, isRunning }: Host): Promise<void> {
+    if (!isRunning) return
+    const { hub } = this.#cluster
+    this.#log(server.name, 'is paused')
+    hub.pause(server.name)
+    this.#set(this.#pick(this.#hosts.filter((each) => each.server !== server)))
+    await this.#cluster.pass(this.#pick([2000, 8000, 40_000]))
+
+    this.#log(server.name, 'continues')
+    this.#oracle.onReturn()
+    hub.resume(server.name)
+  }
+
+  /** The servers that run spend it suspended, which takes no time to simulate. */
+  async #spendWeekend(): Promise<void> {
+    const { hub } = this.#cluster
+    // Across a cut, TCP would send its packets again for three days. So those connections close
+    // first.
+    const [first, ...others] = this.#cluster.servers.map(({ name }) => name)
+    const isPartitioned = others.some((other) => hub.isCut(first!, other))
+    await this.#cluster.pass(isPartitioned ? 6000 : 100)
+
+    const running = this.#hosts.filter(({ isRunning }) => isRunning).map(({ server }) => server)
+    const names = [...running, ...(this.#relay ? [this.#relay] : [])].map(({ name }) => name)
+
+    for (const name of names) hub.pause(name)
+    await this.#cluster.pass(3 * dayMs)
+    this.#log('three days have passed')
+    for (const name of names) hub.resume(name)
+  }
+
+  #missetClock({ server }: Host): void {
+    server.clockOffsetMs += this.#pick([-2 * dayMs, -300_000, 300_000, 2 * dayMs])
+    this.#oracle.onClockSet()
+    this.#log(server.name, 'has a clock that is wrong by', server.clockOffsetMs)
+  }
+
+  #correctClocks(): void {
+    if (this.#hosts.every(({ server }) => server.clockOffsetMs === 0)) return
+    for (const { server } of this.#hosts) server.clockOffsetMs = 0
+    this.#oracle.onClockSet()
+    this.#log('all clocks are right')
+  }
+
+  /** All servers that run hear of each other's writes. */
+  async #settle(ms: number): Promise<void> {
+    this.#cluster.hub.heal()
+    await this.#cluster.pass(ms)
+    this.#oracle.checkAtRest()
+  }
+
+  #pick<T>(from: readonly T[]): T {
+    return from[Math.floor(this.#cluster.random() * from.length)]!
+  }
+
+  #log(...what: readonly unknown[]): void {
+    if (!this.#isVerbose) return
+    process.stdout.write(`${this.#cluster.clock.now().toFixed(1)} ${what.join(' ')}\n`)
+  }
+}

@@ -1,0 +1,143 @@
+/** One server of a random topology, and what can happen to it. */
+import type { Node } from 'lampfield'
+import type { VirtualLine } from 'lampfield/testing'
+import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
+import type { RandomHistory } from '../random-history.ts'
+import type { Release } from '../../../support/releases.ts'
+
+/** Ends a fault. */
+export type End = () => unknown
+
+interface Place {
+  readonly name: string
+  readonly entityId: string
+  readonly peers: readonly string[]
+  readonly line: VirtualLine | undefined
+  readonly parent: Host | undefined
+}
+
+export class Host {
+  readonly server: VirtualServer
+  readonly name: string
+  /** The entity ID is also the key of its lamp. */
+  readonly entity: string
+  /** The WAN link of its site. The first site has none. */
+  readonly line: VirtualLine | undefined
+  /** A host can always connect with its parent, so the graph is connected. */
+  readonly parent: Host | undefined
+  readonly depth: number
+  /** Undefined for today's release. */
+  release: Release | undefined
+  partner: Host | undefined
+  isStandby = false
+  lamp: 'INUSE' | 'RINGING' = 'INUSE'
+  state: 'running' | 'down' | 'paused' = 'down'
+  /** The keys of the lamps that have gone out here, until the history takes them. */
+  readonly lostLamps: string[] = []
+  readonly #history: RandomHistory
+
+  constructor(history: RandomHistory, { name, entityId, peers, line, parent }: Place) {
+    this.#history = history
+    this.server = new VirtualServer(history, name, { entityId, peers })
+    this.name = name
+    this.entity = entityId
+    this.line = line
+    this.parent = parent
+    this.depth = parent === undefined ? 0 : parent.depth + 1
+  }
+
+  get node(): Node {
+    return this.server.node
+  }
+
+  get shownLamps(): string {
+    return this.node.list('device_state').map(Object.values).join(' ')
+  }
+
+  /** The sorted names of the members that its node takes for live. */
+  get liveNames(): string[] {
+    const live = this.node.members().filter(({ status }) => status !== 'dead' && status !== 'left')
+    return live.map(({ name }) => name).sort()
+  }
+
+  get hasMetParent(): boolean {
+    const known = JSON.stringify(this.server.disk.get('servers') ?? [])
+    return this.parent === undefined || known.includes(`"${this.parent.name}"`)
+  }
+
+  lampOf(other: Host): unknown {
+    return this.node.get('device_state', other.entity)
+  }
+
+  async start(): Promise<void> {
+    const prepare = async (): Promise<void> => {
+      if (this.isStandby) this.node.standBy(true)
+      await this.#publishLamp()
+    }
+    await this.server.start({ prepare }, (node) => this.#watch(node))
+    this.state = 'running'
+  }
+
+  stop(options: { returnMs: number }): Promise<void> {
+    this.state = 'down'
+    return this.server.stop(options)
+  }
+
+  kill(options: { power: boolean }): void {
+    this.state = 'down'
+    this.server.kill(options)
+  }
+
+  changeLamp(): void {
+    this.lamp = this.lamp === 'INUSE' ? 'RINGING' : 'INUSE'
+    if (this.state !== 'down') this.#history.hub.host(this.name).run(() => void this.#publishLamp())
+  }
+
+  changeRole(): void {
+    this.isStandby = !this.isStandby
+    this.node.standBy(this.isStandby)
+  }
+
+  pause(): End {
+    const { hub } = this.#history
+    this.state = 'paused'
+    hub.pause(this.name)
+
+    return () => {
+      this.state = 'running'
+      hub.resume(this.name)
+    }
+  }
+
+  /** Blocks its event loop for 0.8 s of every 2. */
+  stallRegularly(): End {
+    const { clock, hub } = this.#history
+    const stall = (): void => {
+      hub.pause(this.name)
+      cancel = clock.after(800, resume)
+    }
+    const resume = (): void => {
+      cancel = clock.after(1200, stall)
+      hub.resume(this.name)
+    }
+    let cancel = clock.after(0, stall)
+
+    return () => {
+      cancel()
+      hub.resume(this.name)
+    }
+  }
+
+  #publishLamp(): Promise<void> {
+    return this.node.set('device_state', this.entity, this.lamp)
+  }
+
+  #watch(node: Node): void {
+    node.addEventListener('member', ({ detail }) => {
+      this.#history.log(this.name, 'sees', detail.name, detail.to)
+    })
+    node.addEventListener('change', ({ detail: { key, after } }) => {
+      if (after === undefined && this.release === undefined) this.lostLamps.push(key)
+    })
+  }
+}

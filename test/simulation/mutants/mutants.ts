@@ -1,0 +1,469 @@
+/** The faults that `run.ts` plants, by the kind of histories that finds them. */
+
+export interface Fault {
+  /** What is wrong then. */
+  readonly name: string
+  /** The invariant that does not hold then. */
+  readonly invariant: number
+  /** Occurs once in src/cluster and src/model, or for the bridge in src/asterisk, in any format. */
+  readonly find: string
+  readonly replace: string
+  /** The size of a network, if not that of the simulator. */
+  readonly servers?: number
+  /** The search begins at this seed, which has found the fault before. Default 1. */
+  readonly seed?: number
+  /** For a fault that no history reaches: a part of the title of the test that finds it. */
+  readonly test?: string
+}
+
+export type Kind = 'network' | 'bridge' | 'sites' | 'topologies' | 'lasting' | 'scenes' | 'tests'
+
+export const faults: Record<Kind, readonly Fault[]> = {
+  network: [
+    {
+      name: 'of two nodes of one server the older one counts',
+      invariant: 3,
+      find: ': laterBy > 0',
+      replace: ': laterBy < 0',
+      seed: 2,
+    },
+    {
+      name: 'a restarted node trusts a clock that was set back',
+      invariant: 3,
+      find: 'Math.max(clock.wallMs(), store.incarnation + 1)',
+      replace: 'clock.wallMs()',
+      servers: 3,
+      seed: 6,
+    },
+    {
+      name: 'a feed counts before it is complete',
+      invariant: 4,
+      find: 'isLive(member) && isUsable(member)',
+      replace: 'isLive(member)',
+    },
+    {
+      name: 'a newer heartbeat does not refute a suspicion',
+      invariant: 9,
+      find: 'health.heardAt >= health.probe.openedAt',
+      replace: 'health.probe.accusers.size === 0',
+    },
+    {
+      name: 'a silent member is never suspected',
+      invariant: 5,
+      find: 'Math.min(quietAt, probe?.suspectAt ?? quietAt)',
+      replace: 'Infinity',
+    },
+    {
+      name: 'the states of a server that restarts are not held',
+      invariant: 10,
+      find: 'isRestart ? health.evidenceAt',
+      replace: 'false ? health.evidenceAt',
+      seed: 10,
+    },
+    {
+      name: 'compaction forgets entries',
+      invariant: 8,
+      find: 'copies.push(copy)',
+      replace: "if (key !== 'Custom:3') copies.push(copy)",
+    },
+    {
+      name: 'a feed is never compacted',
+      invariant: 7,
+      find: 'this.#writeCount >',
+      replace: 'false && this.#writeCount >',
+      seed: 7,
+    },
+    {
+      name: 'only the last value of a message is published',
+      invariant: 8,
+      find: 'before.transaction === this.#transaction',
+      replace: 'false',
+    },
+    {
+      name: 'missing updates are not fetched',
+      invariant: 8,
+      find: "if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from })",
+      replace:
+        "if (via === 'sync') events.emit({ type: 'sync-wanted', peer: from }); else if (true) return;",
+      servers: 3,
+      seed: 8,
+    },
+    {
+      name: 'updates are applied without a look at their hash',
+      invariant: 6,
+      find: 'return length === head.length &&',
+      replace: 'return true ||',
+      seed: 5,
+    },
+    {
+      name: 'signatures are not checked',
+      invariant: 6,
+      find: 'if (message.peer === neighbour) return true',
+      replace: 'return true',
+      servers: 3,
+      seed: 5,
+    },
+    {
+      name: 'a new value can be older than the one that it replaces',
+      invariant: 3,
+      find: 'replica.newestTime(channel.name, key) + 1',
+      replace: '0',
+    },
+    {
+      name: 'feeds that change places are computed one after the other',
+      invariant: 10,
+      find: 'this.#changing.length === 0 ? feed.alone',
+      replace: 'true ? feed.alone',
+      servers: 3,
+      seed: 4,
+    },
+    {
+      name: 'an acknowledged value is not on disk',
+      invariant: 8,
+      find: 'this.#keep(`entry/${channel.name}/`,',
+      replace:
+        'this.#keptKeysOf(`entry/${channel.name}/`).size % 4 !== 3 && this.#keep(`entry/${channel.name}/`,',
+    },
+    {
+      name: 'names that do not exist any more count as entries',
+      invariant: 7,
+      find: 'if (wasLive && !isLive) this.#liveCount -= 1',
+      replace: '',
+      servers: 3,
+      seed: 3,
+    },
+    {
+      name: 'a new server does not get the values that outlived their servers',
+      invariant: 1,
+      find: 'if (buckets.length > 0) await',
+      replace: 'if (false) await',
+      seed: 3,
+    },
+    {
+      name: 'the newest value of another server is not on disk',
+      invariant: 2,
+      find: 'isOnlyOwn ? [] :',
+      replace: 'true ? [] :',
+    },
+    {
+      name: 'a machine that was set back to a snapshot does not notice it',
+      invariant: 3,
+      find: 'this.#noticeRollback(header)',
+      replace: '',
+      servers: 3,
+      seed: 8,
+    },
+    {
+      name: 'what a machine published before it was set back counts again',
+      invariant: 4,
+      find: '&& Buffer.compare(head.hash, announced.hash) === 0',
+      replace: '',
+      servers: 3,
+      seed: 3,
+    },
+    {
+      name: 'a server can add names beyond the limit of entries',
+      invariant: 10,
+      find: '!this.fullMembers().includes(self)',
+      replace: 'true',
+      servers: 3,
+      seed: 4,
+    },
+    {
+      name: 'a server is ignored when another one has filled the limit of entries',
+      invariant: 10,
+      find: 'const overdraft = 2',
+      replace: 'const overdraft = 1',
+      servers: 3,
+      seed: 20,
+    },
+    {
+      name: 'a wrong clock is not named',
+      invariant: 3,
+      find: 'Math.abs(clockOffsetMs) <= clockMaxMs',
+      replace: 'true',
+      seed: 2,
+    },
+  ],
+  bridge: [
+    {
+      name: 'the state that a starting Asterisk finds in its database is news',
+      invariant: 11,
+      find: 'value === (held ?? first)',
+      replace: 'value === held',
+    },
+    {
+      name: 'the calls that a node has missed ring again',
+      invariant: 11,
+      find: 'else this.#merge(key, value)',
+      replace:
+        "else (this.#merge(key, value), key.startsWith('PJSIP/') && this.#exchange?.reported(key, { value, link: 'in step' }))",
+      seed: 4,
+    },
+    {
+      name: 'the poll of an empty spool is news',
+      invariant: 11,
+      find: "isShared: mailboxStorage !== 'separate'",
+      replace: 'isShared: true',
+      seed: 3,
+    },
+    {
+      name: 'the echo of a switch is news',
+      invariant: 11,
+      find: 'told.includes(value)',
+      replace: 'false',
+    },
+  ],
+  sites: [
+    {
+      name: 'a far server gets no more time than a near one',
+      invariant: 10,
+      find: "if (distance.kind === 'near') return nearTimeouts",
+      replace: 'if (true) return nearTimeouts',
+    },
+    {
+      name: 'a slow line gets no more time than a fast one',
+      invariant: 10,
+      find: 'outageMs + 3000 + (handshakeTrips + 4) * roundTripMs',
+      replace: '0',
+      seed: 6,
+    },
+    {
+      name: 'a silent far server is never dropped',
+      invariant: 5,
+      find: 'leastMs: silenceMs',
+      replace: 'leastMs: Infinity',
+    },
+  ],
+  topologies: [
+    {
+      name: 'a sync carries no liveness',
+      invariant: 1,
+      find: 'if (!isTrusted || !feed.isComplete)',
+      replace: 'if (true)',
+      seed: 4,
+    },
+    {
+      name: 'a standby is not passed on',
+      invariant: 14,
+      find: '!isLive(member) || member === asker',
+      replace: '!feed.isActive || member === asker',
+      seed: 3,
+    },
+    {
+      name: 'the only link between two groups stays outside the mesh',
+      invariant: 8,
+      find: 'network.graft?.(evidence.from)',
+      replace: 'void 0',
+      seed: 4,
+    },
+    {
+      name: 'a node that has just started does not forward',
+      invariant: 8,
+      find: 'return message.signature.length > 0 &&',
+      replace: 'return this.#parts.clock.now() > memberlist.self.health.appearedAt + 60_000 &&',
+      seed: 31,
+    },
+    {
+      name: 'each stall of a node starts its timeouts again',
+      invariant: 5,
+      find: 'this.#stalledMs += stallMs',
+      replace: 'this.#stalledMs += stallMs + (stallMs > 200 ? 1700 : 0)',
+    },
+    {
+      name: 'a link that was quick once is never dialled with patience',
+      invariant: 1,
+      find: 'isLong ? limits.slowestMs',
+      replace: 'isLong && link === undefined ? limits.slowestMs',
+      seed: 40,
+    },
+    {
+      name: 'the restart of any neighbour holds the states of a dead server',
+      invariant: 5,
+      find: "if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
+      replace:
+        "const any = around.others().find((each) => isLive(each) && each.returnsAt !== undefined); if (any && !member.isConnected) return { reason: 'relay-restarts', until: deadlinesOf(any, around).deadAt }; if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
+      seed: 2,
+    },
+    {
+      name: 'a change that needs no forwarding is not signed, so its copy cannot be passed on',
+      invariant: 14,
+      find: 'view: memberlist.view, ...message',
+      replace:
+        'view: memberlist.view, ...message, ...(message.updates.length > 0 && !memberlist.needsForwarding(message.connections) && { signature: new Uint8Array() })',
+      seed: 2,
+    },
+    {
+      name: 'both servers of a pair have a vote',
+      invariant: 14,
+      find: 'if (partner === undefined) return 1',
+      replace: 'return 1',
+    },
+    {
+      name: 'a check agrees whatever it has found',
+      invariant: 15,
+      find: 'agreed: isQuiet &&',
+      replace: 'agreed: true ||',
+      seed: 11,
+    },
+  ],
+  lasting: [
+    {
+      name: 'a forgotten deletion lets its value return',
+      invariant: 12,
+      find: "loser.kind === 'deletion' || isCopy(loser, winner)",
+      replace: 'true',
+      seed: 16,
+    },
+    {
+      name: 'retired versions are not on disk',
+      invariant: 12,
+      find: 'store.keepGrowth(channel, growth)',
+      replace: 'void 0',
+      seed: 98,
+    },
+    {
+      name: 'a new write can be older than a forgotten deletion',
+      invariant: 13,
+      find: '?? 0, horizon)',
+      replace: '?? 0)',
+    },
+    {
+      name: 'the end of a value deletes a later write',
+      invariant: 13,
+      find: 'key, winner.time + 1)',
+      replace: 'key, this.#nextTime(channel, key))',
+      seed: 116,
+    },
+    {
+      name: 'the expiry is no part of the entry',
+      invariant: 12,
+      find: 'this.#stamp(channel, options)',
+      replace: 'this.#stamp(channel, { signal })',
+    },
+    {
+      name: 'a value expires by the wall clock of its reader',
+      invariant: 13,
+      find: 'expiresAt - this.#bases.earliest',
+      replace: 'expiresAt - this.#bases.own',
+      seed: 33,
+    },
+    {
+      name: 'a signal is lost in a restart',
+      invariant: 12,
+      find: 'if (winner.isBound &&',
+      replace: 'if (false &&',
+      seed: 164,
+    },
+    {
+      name: 'a node relays only its own channels',
+      invariant: 1,
+      find: 'this.#registers.size < channelsMax',
+      replace: 'this.#parts.states.has(channel)',
+      seed: 24,
+    },
+    {
+      name: 'the time of a value begins when its message arrives',
+      invariant: 16,
+      find: 'const expiresAt = expiresAtOf(ttl, entry.time, estimateMs)',
+      replace: 'const expiresAt = clock.wallMs() + ttl.ms',
+      seed: 8,
+    },
+    {
+      name: 'a restart moves the expiry time',
+      invariant: 16,
+      find: 'expiresAtOf(ttl, entry.time, estimateOnDisk(ttl, kept))',
+      replace: 'this.#parts.clock.wallMs() + ttl.ms',
+      seed: 21,
+    },
+    {
+      name: 'a clock that is corrected leaves the values as they were',
+      invariant: 16,
+      find: 'this.#bases = bases',
+      replace: '',
+      seed: 33,
+    },
+    {
+      name: 'a value that has lost is shown during a join',
+      invariant: 12,
+      find: "via === 'sync' && this.#comparing.has(from)",
+      replace: 'false',
+      seed: 201,
+    },
+  ],
+  scenes: [
+    {
+      name: 'a node that stood still blames the others',
+      invariant: 9,
+      find: 'Math.max(0, this.#machineMs - this.#stalledMs - this.#dueAt - slackMs)',
+      replace: '0',
+    },
+    {
+      name: 'twins with one incarnation are not ordered by their peer IDs',
+      invariant: 1,
+      find: 'laterBy === 0 ? a.peer > b.peer',
+      replace: 'laterBy === 0 ? false',
+    },
+    {
+      name: 'a node that was suspended at the end of a suspicion gives its verdict at once',
+      invariant: 9,
+      find: 'probe?.recoveredAt ?? 0',
+      replace: '0',
+    },
+    {
+      name: 'a node that heard more of a silent server ignores the suspicion',
+      invariant: 5,
+      find: 'health.publishedHeartbeat > suspicion.heartbeat',
+      replace: 'health.heartbeat > suspicion.heartbeat',
+      seed: 4,
+    },
+    {
+      name: 'the answer of a relay ends the states beyond an outage',
+      invariant: 10,
+      find: 'graceMs: heartbeatMs + 1000',
+      replace: 'graceMs: 0',
+    },
+    {
+      name: 'a replaced run with a slow link lengthens the timeouts',
+      invariant: 5,
+      find: "feed.isActive || status === 'alive'",
+      replace: 'true',
+    },
+    {
+      name: 'a slow link that stays closed lengthens the timeouts',
+      invariant: 5,
+      find: '!link.isNear && isDirect ?',
+      replace: '!link.isNear ?',
+    },
+  ],
+  tests: [
+    {
+      name: 'an own value of release 0.4 that has lost is not retired',
+      invariant: 12,
+      find: 'this.#retireLostOwnEntry(key)',
+      replace: '',
+      test: 'under release 0.4 does not return',
+    },
+    {
+      name: 'the checksum of a record is not verified',
+      invariant: 17,
+      find: '&& sum === sumOf(name, json)',
+      replace: '',
+      test: 'a changed bit does not reach',
+    },
+    {
+      name: 'all values go to a node of release 0.4 in each sync',
+      invariant: 7,
+      find: 'exchanged.sentIn === state ||',
+      replace: '',
+      test: 'comes to rest',
+    },
+    {
+      name: 'a check compares only the feeds',
+      invariant: 15,
+      find: 'states.take(inquiry, response.shown ?? [])',
+      replace: '[]',
+      test: 'names a key and both values',
+    },
+  ],
+}

@@ -1,0 +1,29 @@
+/**
+ * Runs the tests of the engine on sources with a fault. `run.ts` gives it in the environment.
+ */
+import { join } from 'node:path'
+import { defineConfig, type ViteUserConfig } from 'vitest/config'
+
+const source = join(import.meta.dirname, '../../../src')
+const { PATTERN = '$^', REPLACEMENT = '' } = process.env
+
+const config: ViteUserConfig = defineConfig({
+  resolve: {
+    alias: { 'lampfield/testing': join(source, 'testing.ts'), lampfield: join(source, 'index.ts') },
+  },
+  plugins: [
+    {
+      name: 'fault',
+      enforce: 'pre',
+      transform: (code, path) =>
+        path.startsWith(source) ? code.replace(new RegExp(PATTERN), () => REPLACEMENT) : code,
+    },
+  ],
+  test: {
+    include: ['test/unit/cluster/**/{agreement,damage}{,.slow}.test.ts'],
+    testTimeout: 1_500_000,
+  },
+})
+
+// oxlint-disable-next-line import/no-default-export -- Vitest reads its configuration from the default export.
+export default config

@@ -1,0 +1,56 @@
+/**
+ * Random histories: `npm run simulate -- [histories] [first seed] [--servers N | --sites |
+ * --topologies | --lasting | --scenes] [--verbose] [--first]`. A failure names its seed, and the
+ * seed repeats it.
+ */
+import { AssertionError } from 'node:assert'
+import { parseArgs } from 'node:util'
+import { Fingerprint } from './fingerprint.ts'
+import { simulateLasting } from './generators/lasting-values.ts'
+import { simulate } from './generators/one-network.ts'
+import { simulateScenes } from './generators/rare-scenarios.ts'
+import { simulateSites } from './generators/sites.ts'
+import { simulateTopology } from './generators/topologies/history.ts'
+
+const flag = { type: 'boolean', default: false } as const
+const { positionals, values } = parseArgs({
+  allowPositionals: true,
+  options: {
+    servers: { type: 'string', default: '8' },
+    sites: flag,
+    topologies: flag,
+    lasting: flag,
+    scenes: flag,
+    verbose: flag,
+    first: flag,
+    hash: flag,
+    trace: flag,
+  },
+})
+const [histories = 100, first = 1] = positionals.map(Number)
+
+const kinds = {
+  lasting: simulateLasting,
+  topologies: simulateTopology,
+  sites: simulateSites,
+  scenes: simulateScenes,
+}
+const [, run = simulate] =
+  Object.entries(kinds).find(([name]) => values[name as keyof typeof kinds]) ?? []
+
+const onAction = (line: string): void => void (values.trace && process.stdout.write(line))
+const fingerprint = values.hash || values.trace ? new Fingerprint(onAction) : undefined
+
+let failed = 0
+for (let seed = first; seed < first + histories && !(failed > 0 && values.first); seed += 1) {
+  const options = { size: Number(values.servers), isVerbose: values.verbose }
+  await run(seed, options).catch((error: Error) => {
+    failed += 1
+    process.stdout.write(
+      `seed ${seed}: ${error instanceof AssertionError ? error.message : error.stack}\n`,
+    )
+  })
+  if (fingerprint !== undefined) process.stdout.write(`seed ${seed}: ${fingerprint.take()}\n`)
+}
+process.stdout.write(`${failed} of ${histories} histories failed\n`)
+process.exitCode = failed === 0 ? 0 : 1

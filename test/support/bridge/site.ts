@@ -1,0 +1,113 @@
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { TestContext } from 'vitest'
+import { Bridge, type BridgeOptions } from '../../../src/asterisk/bridge.ts'
+import type { AsteriskSettings } from '../../../src/asterisk/settings.ts'
+import type { Log } from '../../../src/cluster/environment.ts'
+import { createNode, type Node } from '../../../src/cluster/node.ts'
+import type { NodeOptions } from '../../../src/cluster/options.ts'
+import { freePort } from '../machine.ts'
+import { pass, until } from '../wait.ts'
+import { ScriptedAsterisk } from './scripted-asterisk.ts'
+
+const latestDevices = ['Custom:night*']
+
+/**
+ * A server: an Asterisk and a node with its bridge. The node can be stopped, killed and started
+ * again.
+ */
+export class Server {
+  readonly asterisk: ScriptedAsterisk
+  readonly settings: AsteriskSettings
+  readonly directory: string
+  readonly warnings: string[] = []
+  node!: Node
+  bridge!: Bridge
+  readonly #peers: () => readonly string[]
+
+  constructor(
+    number: number,
+    port: number,
+    settings: Partial<AsteriskSettings>,
+    peers: () => readonly string[],
+  ) {
+    this.asterisk = new ScriptedAsterisk(`02:00:00:00:00:0${number}`, port)
+    this.settings = {
+      mode: 'bridge',
+      sipListen: { host: '127.0.0.1', port },
+      asterisk: { host: '127.0.0.1', port: 0 },
+      name: 'lampfield',
+      ...settings,
+    }
+    this.directory = mkdtempSync(join(tmpdir(), 'lampfield-'))
+    this.#peers = peers
+  }
+
+  async startNode(
+    options: Partial<BridgeOptions> & Pick<NodeOptions, 'entityId' | 'channels'> = {},
+  ): Promise<void> {
+    const { entityId, channels, ...more } = options
+    const log: Log = { error() {}, warn: (text) => this.warnings.push(text), info() {}, debug() {} }
+    this.node = createNode({
+      mdns: false,
+      listen: ['127.0.0.1:0'],
+      peers: this.#peers(),
+      dataDirectory: this.directory,
+      latestDevices,
+      entityId,
+      channels,
+    })
+    const asterisk = {
+      ...this.settings.asterisk,
+      port: this.settings.asterisk.port || this.asterisk.port,
+    }
+    const journalFile = join(this.directory, 'asterisk.journal')
+    this.bridge = new Bridge({
+      node: this.node,
+      settings: { ...this.settings, asterisk },
+      journalFile,
+      latestDevices,
+      log,
+      ...more,
+    })
+    const { bridge, node } = this
+    await node.start({ prepare: () => bridge.prepare() })
+    bridge.start()
+  }
+
+  /** A planned restart leaves everything as it is for some seconds. */
+  async stopNode({ returns = false }: { readonly returns?: boolean } = {}): Promise<void> {
+    await this.bridge.stop({ returns })
+    await this.node.stop({ returnMs: returns ? 5000 : 0 })
+  }
+}
+
+/** Starts servers that know each other. They are stopped when the test ends. */
+export async function startServers(
+  test: TestContext,
+  count: number,
+  settings: Partial<AsteriskSettings> = {},
+): Promise<[Server, Server, Server]> {
+  const servers: Server[] = []
+  const peers = (): string[] =>
+    servers.flatMap(({ node }) => (node?.status === 'running' ? node.addresses() : []))
+  for (let number = 1; number <= count; number++) {
+    const server = new Server(number, await freePort(), settings, peers)
+    await server.asterisk.start()
+    await server.startNode()
+    servers.push(server)
+    test.onTestFinished(async () => {
+      await server.bridge.stop({ returns: true })
+      await server.node.stop()
+      server.asterisk.kill()
+      rmSync(server.directory, { recursive: true })
+    })
+  }
+  // Gossipsub needs a moment after nodes have connected.
+  for (const { node } of servers)
+    await until(() => node.members().filter(({ connected }) => connected).length === count)
+  await pass(1000)
+  for (const { bridge } of servers) await until(() => bridge.status().link === 'in step')
+  return servers as [Server, Server, Server]
+}

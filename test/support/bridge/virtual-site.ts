@@ -1,0 +1,153 @@
+/**
+ * A PBX server in virtual time: a scripted Asterisk, a node with its bridge, their loopback and
+ * their disk.
+ */
+import { Bridge } from '../../../src/asterisk/bridge.ts'
+import type { Files, Udp } from '../../../src/asterisk/machine.ts'
+import type { Address, AsteriskSettings } from '../../../src/asterisk/settings.ts'
+import { followedKinds } from '../../../src/asterisk/switch-table.ts'
+import { silentLog, type Clock } from '../../../src/cluster/environment.ts'
+import type { Node } from '../../../src/cluster/node.ts'
+import type { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
+import { ScriptedAsterisk, type ScriptedOptions } from './scripted-asterisk.ts'
+
+const ports = { asterisk: 5060, node: 5070 }
+
+export class VirtualSite {
+  readonly server: VirtualServer
+  readonly asterisk: ScriptedAsterisk
+  readonly warnings: string[] = []
+  readonly infos: string[] = []
+  /** A full disk refuses new files, and has some room in the last block of the others. */
+  isDiskFull = false
+  /** Undefined while the node does not run. */
+  bridge: Bridge | undefined
+  readonly #settings: AsteriskSettings
+  readonly #texts = new Map<string, string>()
+  readonly #bound = new Map<number, (data: Buffer, from: Address) => void>()
+  /** The process of the node. */
+  #process = { isAlive: true }
+  #deliveredMs = 0
+
+  /** The node of the server must have been stopped. */
+  constructor(
+    server: VirtualServer,
+    settings: Partial<AsteriskSettings> = {},
+    options: ScriptedOptions = {},
+  ) {
+    this.server = server
+    const host = '127.0.0.1'
+    this.#settings = {
+      mode: 'bridge',
+      name: 'lampfield',
+      sipListen: { host, port: ports.node },
+      asterisk: { host, port: ports.asterisk },
+      ...settings,
+    }
+    const machine = {
+      port: ports.asterisk,
+      udp: this.#udp({ isAlive: true }),
+      clock: server.cluster.clock,
+    }
+    this.asterisk = new ScriptedAsterisk(server.options.entityId!, ports.node, {
+      ...machine,
+      ...options,
+    })
+    this.asterisk.followed = followedKinds(this.#settings)
+  }
+
+  get node(): Node {
+    return this.server.node
+  }
+
+  /** `onStart` sees the node before Asterisk has reported anything to it. */
+  async startNode(onStart?: (node: Node) => void): Promise<void> {
+    const process = (this.#process = { isAlive: true })
+    let bridge: Bridge
+    await this.server.start({ prepare: () => bridge.prepare() }, (node) => {
+      bridge = new Bridge({
+        node,
+        settings: this.#settings,
+        latestDevices: this.server.options.latestDevices,
+        journalFile: 'asterisk.journal',
+        clock: this.#clock(process),
+        udp: this.#udp(process),
+        files: this.#files(process),
+        log: {
+          ...silentLog,
+          warn: (text) => this.warnings.push(text),
+          info: (text) => this.infos.push(text),
+        },
+      })
+    })
+    onStart?.(this.node)
+    this.bridge = bridge!
+    this.bridge.start()
+  }
+
+  async stopNode({ returns = false }: { readonly returns?: boolean } = {}): Promise<void> {
+    const { cluster } = this.server
+    let hasStopped = false
+    void this.bridge!.stop({ returns }).then(() => (hasStopped = true))
+    this.bridge = undefined
+    await cluster.until(() => hasStopped, 60_000, 10)
+    await this.server.stop({ returnMs: returns ? 5000 : 0 })
+  }
+
+  killNode(options?: { readonly power?: boolean }): void {
+    this.#process.isAlive = false
+    this.#bound.delete(ports.node)
+    this.bridge = undefined
+    this.server.kill(options)
+  }
+
+  #clock(process: { isAlive: boolean }): Clock {
+    const { clock } = this.server.cluster
+    return {
+      now: () => clock.now(),
+      wallMs: () => clock.wallMs() + this.server.clockOffsetMs,
+      after: (delayMs, task) => clock.after(delayMs, () => process.isAlive && task()),
+    }
+  }
+
+  /** Datagrams take a moment, and keep their order. */
+  #udp(process: { isAlive: boolean }): Udp {
+    const { clock, random } = this.server.cluster
+    return {
+      isClosed: async (_host, { port }) => !this.#bound.has(port),
+      bind: async (address, receive) => {
+        this.#bound.set(address.port, receive)
+        return {
+          close: () => this.#bound.delete(address.port),
+          send: (text, to) => {
+            const receiver = this.#bound.get(to.port)
+            if (!process.isAlive || receiver === undefined) return
+            this.#deliveredMs =
+              Math.max(this.#deliveredMs, clock.now() + 0.2 + 2 * random()) + 0.001
+            clock.after(
+              this.#deliveredMs - clock.now(),
+              () => this.#bound.get(to.port) === receiver && receiver(Buffer.from(text), address),
+            )
+          },
+        }
+      },
+    }
+  }
+
+  #files(process: { isAlive: boolean }): Files {
+    const texts = this.#texts
+    const blocksOf = (length: number): number => Math.ceil(length / 4096)
+    const write = (path: string, text: string, keptLength: number): void => {
+      if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength))
+        throw new Error(`ENOSPC: no space left on device, ${path}`)
+      if (process.isAlive) texts.set(path, text)
+    }
+    return {
+      read: async (path) => texts.get(path),
+      append: async (path, text) =>
+        write(path, (texts.get(path) ?? '') + text, texts.get(path)?.length ?? 0),
+      replace: async (path, text) => write(path, text, 0),
+      remove: async (path) => void texts.delete(path),
+    }
+  }
+}

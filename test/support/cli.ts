@@ -1,0 +1,82 @@
+import { spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { openSync } from 'node:fs'
+import { PassThrough, Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { run } from '../../src/cli/program.ts'
+import { bundle } from './bundle.ts'
+import { until } from './wait.ts'
+
+export interface CliResult {
+  readonly code: number
+  readonly out: string
+  readonly err: string
+}
+
+/** Runs a command line in this process. With `isTTY`, a person types the input. */
+export async function cli(
+  args: readonly string[],
+  input = '',
+  { isTTY = false } = {},
+): Promise<CliResult> {
+  const [stdout, stderr] = [new PassThrough(), new PassThrough()]
+  const written = Promise.all([text(stdout), text(stderr)])
+  const stdin = Object.assign(Readable.from([input]), { isTTY })
+  const code = await run(args, { env: {}, stdin, stdout, stderr })
+  stdout.end()
+  stderr.end()
+  const [out, err] = await written
+  return { code, out, err }
+}
+
+export interface StartedNode {
+  readonly process: ChildProcess
+  readonly log: () => string
+  /** Sends a signal, and resolves with the exit code. */
+  readonly stop: (signal?: NodeJS.Signals) => Promise<number | null>
+}
+
+/**
+ * Runs `lampfield start` on loopback in a process of its own, and resolves when the node answers.
+ * `output` is a file in place of `log`.
+ */
+export async function startNode(
+  dataDirectory: string,
+  flags: readonly string[] = [],
+  output?: string,
+): Promise<StartedNode> {
+  const args = [
+    await bundle('src/cli/main.ts'),
+    'start',
+    '--data-dir',
+    dataDirectory,
+    '--no-mdns',
+    '--listen',
+    '127.0.0.1:0',
+    ...flags,
+  ]
+  const child = spawn(process.execPath, args, {
+    env: { PATH: process.env['PATH'] },
+    stdio: ['ignore', output === undefined ? 'pipe' : openSync(output, 'w'), 'pipe'],
+  })
+  let log = ''
+  for (const stream of [child.stdout, child.stderr])
+    stream?.setEncoding('utf8').on('data', (part: string) => (log += part))
+  const exit = once(child, 'exit')
+  await until(async () => {
+    if (child.exitCode !== null) throw new Error('the node ended')
+    return (await cli(['get', 'x', '--data-dir', dataDirectory])).code === 0
+  }).catch((cause: Error) => {
+    child.kill('SIGKILL')
+    throw new Error(`${cause.message}\n${log}`, { cause })
+  })
+  return {
+    process: child,
+    log: () => log,
+    async stop(signal = 'SIGTERM') {
+      child.kill(signal)
+      const [code] = (await exit) as [number | null]
+      return code
+    },
+  }
+}

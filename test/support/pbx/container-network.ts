@@ -1,0 +1,155 @@
+/**
+ * What an engine for containers does, imitated with namespaces: a network with a name server, and a
+ * new system for each container.
+ */
+import { spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { ip, Lan, type Lifetime } from '../lan.ts'
+import { read, root } from '../manual-pages.ts'
+import { startPbxServers, type Kind, type PbxServer } from './server.ts'
+
+/**
+ * Answers from a file with the addresses of each name. Kubernetes knows a name only with the search
+ * domain, and Docker also without.
+ */
+const nameServer = `const packet = require('dns-packet')
+const socket = dgram.createSocket('udp4').on('message', (data, { address, port }) => {
+  const { id, questions } = packet.decode(data)
+  const [{ name, type }] = questions
+  const key = name.endsWith('.svc.test') ? name.slice(0, -9) : process.argv[2] === 'Docker' && name
+  const found = JSON.parse(fs.readFileSync(process.argv[1]))[key] ?? []
+  const answers = type === 'A' ? found.map((data) => ({ name, type, ttl: 0, data })) : []
+  const flags = packet.AUTHORITATIVE_ANSWER | packet.RECURSION_AVAILABLE | (found.length > 0 ? 0 : 3)
+  socket.send(packet.encode({ id, type: 'response', flags, questions, answers }), port, address)
+})
+socket.bind(53)`
+
+/** How the program runs in a container of the image. */
+export interface Process {
+  readonly args: readonly string[]
+  readonly env: Readonly<Record<string, string>>
+  /** Default: the user of the image. */
+  readonly user?: { readonly uid: number; readonly gid: number }
+  readonly group?: number
+}
+
+export interface Container {
+  readonly system: PbxServer
+  readonly address: string
+  /** Its name leaves the name server, and all its processes are killed. */
+  remove(): Promise<void>
+}
+
+export class ContainerNetwork {
+  readonly #free: string[]
+  readonly #names: Record<string, string[]> = {}
+  readonly #file = join(mkdtempSync(join(tmpdir(), 'lampfield-names-')), 'names.json')
+  #count = 0
+
+  /** With room for so many containers at a time. */
+  constructor(
+    readonly life: Lifetime,
+    room: number,
+    engine: 'Docker' | 'Kubernetes' = 'Kubernetes',
+  ) {
+    const [host, ...others] = new Lan(life, 1 + room).hosts
+    this.#free = others
+    this.#publish()
+    const server = spawn(
+      'ip',
+      ['netns', 'exec', host!, process.execPath, '-e', nameServer, this.#file, engine],
+      {
+        cwd: root,
+        stdio: 'inherit',
+      },
+    )
+    life.onTestFinished(() => {
+      server.kill('SIGKILL')
+      rmSync(join(this.#file, '..'), { recursive: true })
+    })
+  }
+
+  /** A system with a new address and MAC address behind this name. */
+  async create(name: string, kind: Kind, hasAsterisk: boolean): Promise<Container> {
+    const [host, number] = [this.#free.shift()!, (this.#count += 1)]
+    const address = `10.77.0.${10 + (number % 240)}`
+    ip(`-n ${host} address flush dev eth0`)
+    ip(
+      `-n ${host} link set eth0 address 06:${randomBytes(5).toString('hex').match(/../g)!.join(':')}`,
+    )
+    ip(`-n ${host} address add ${address}/24 dev eth0`)
+    const ends: (() => void | Promise<void>)[] = []
+    const [system] = await startPbxServers(
+      { onTestFinished: (end) => void ends.push(end) },
+      [kind],
+      [host],
+      false,
+    )
+    await system!.run(
+      `hostname ${name}-${number}; rm -f /etc/resolv.conf; printf 'nameserver 10.77.0.1\\nsearch svc.test\\n' >/etc/resolv.conf`,
+    )
+    const end = async (): Promise<void> => {
+      for (const each of ends.splice(0)) await each()
+    }
+    this.life.onTestFinished(end)
+    this.#names[name] = [...(this.#names[name] ?? []), address]
+    this.#publish()
+    if (hasAsterisk) await system!.startAsterisk()
+    const remove = async (): Promise<void> => {
+      this.#names[name] = this.#names[name]!.filter((each) => each !== address)
+      this.#publish()
+      await end()
+      this.#free.push(host)
+    }
+    return { system: system!, address, remove }
+  }
+
+  #publish(): void {
+    writeFileSync(`${this.#file}.new`, JSON.stringify(this.#names))
+    renameSync(`${this.#file}.new`, this.#file)
+  }
+}
+
+const imageEnv: Record<string, string> = Object.fromEntries(
+  [...read('src/packaging/Dockerfile').matchAll(/^ENV (\w+)=(.*)/gm)].map(([, name, value]) => [
+    name,
+    value,
+  ]),
+)
+/** The first number that Debian gives to the user of a package. */
+export const imageUser = { uid: 100, gid: 101 }
+
+/**
+ * Starts the program of a container. `exec` runs a command as the same user, with the same
+ * variables.
+ */
+export function startProcess(
+  { system }: Container,
+  { args, env, user = imageUser, group = user.gid }: Process,
+) {
+  const variables = Object.entries({ ...imageEnv, ...env }).map(
+    ([name, value]) => `'${name}=${value}'`,
+  )
+  const lampfield = `setpriv --reuid ${user.uid} --regid ${user.gid} --groups ${group} env ${variables.join(' ')} lampfield`
+  const child = system.spawn([
+    'sh',
+    '-c',
+    `echo $$ >/run/pid; exec ${lampfield} ${args.join(' ')} 2>&1`,
+  ])
+  let log = ''
+  child.stdout!.on('data', (part) => (log += part))
+  const exit = once(child, 'exit')
+  return {
+    log: () => log,
+    /** Resolves with the output, and with "exit 1" after it if the command fails. */
+    exec: (command: string) => system.run(`${lampfield} ${command} 2>&1 || echo "exit $?"`),
+    async terminate(): Promise<void> {
+      await system.run('kill $(cat /run/pid)')
+      await exit
+    },
+  }
+}

@@ -1,0 +1,213 @@
+/**
+ * Servers with a real Asterisk from Debian and the program of this repository, each on a host of
+ * its own.
+ */
+import { execFile, spawn, type ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { bundle } from '../bundle.ts'
+import { Lan, type Lifetime } from '../lan.ts'
+import { until } from '../wait.ts'
+import { debianWithAsterisk } from './debian.ts'
+import { Manager } from './manager.ts'
+
+const execute = promisify(execFile)
+const repository = join(import.meta.dirname, '../../..')
+
+/** What a server is made of. */
+export interface Kind {
+  /** A release of Debian that has Asterisk. */
+  readonly suite: string
+  /** Files of /etc/asterisk, by name. All others are Debian's. */
+  readonly files: Readonly<Record<string, string>>
+}
+
+/**
+ * Makes a directory the root of new namespaces. What changes there is in memory, and gone with
+ * them.
+ */
+const boot = `set -e
+root=$1 repository=$2 node=$3
+mount -t tmpfs tmpfs /mnt
+mkdir /mnt/upper /mnt/work /mnt/root
+mount -t overlay overlay -o "lowerdir=$root,upperdir=/mnt/upper,workdir=/mnt/work" /mnt/root
+cd /mnt/root
+mount -t proc proc proc
+mount --rbind /dev dev
+mount --bind "$repository" srv
+touch usr/bin/node
+mount --bind "$node" usr/bin/node
+pivot_root . mnt
+cd /
+umount -l mnt
+echo ready
+sleep infinity &
+wait`
+
+/** Stands for systemd, and does with the node what its unit says. */
+const systemctl = `#!/bin/sh
+end() {
+  pid=$(cat /run/lampfield.pid) && kill -"$1" "$pid" && while kill -0 "$pid"; do sleep 0.02; done
+}
+begin() {
+  setsid lampfield start </dev/null >>/var/log/lampfield 2>&1 &
+  echo $! >/run/lampfield.pid
+}
+case $1 in
+  start) begin ;;
+  stop) end TERM ;;
+  restart) end USR2; begin ;;
+esac 2>/dev/null`
+
+const manager = `[general]
+enabled = yes
+bindaddr = 127.0.0.1
+[test]
+secret = test
+read = all
+write = all
+`
+
+/** One such server. It ends with its lifetime. */
+export class PbxServer {
+  readonly name: string
+  /** The first process of its namespaces, for `nsenter --all --target`. */
+  readonly pid: string
+  #manager: Manager | undefined
+
+  private constructor(name: string, pid: string) {
+    this.name = name
+    this.pid = pid
+  }
+
+  /** Starts the system, without Asterisk. */
+  static async boot(life: Lifetime, host: string, root: string, name: string): Promise<PbxServer> {
+    const namespaces = ['--mount', '--pid', '--uts', '--ipc', '--fork', '--kill-child']
+    const command = [
+      'netns',
+      'exec',
+      host,
+      'unshare',
+      ...namespaces,
+      'sh',
+      '-c',
+      boot,
+      'sh',
+      root,
+      repository,
+      process.execPath,
+    ]
+    const outside = spawn('ip', command, { stdio: ['ignore', 'pipe', 'inherit'] })
+    life.onTestFinished(async () => {
+      outside.kill('SIGKILL')
+      if (outside.exitCode === null && outside.signalCode === null) await once(outside, 'exit')
+    })
+    // Before that, a command would run on this machine.
+    const failed = once(outside, 'exit').then(() =>
+      Promise.reject(new Error(`the system of ${name} did not start`)),
+    )
+    await Promise.race([once(outside.stdout, 'data'), failed])
+    const pid = await readFile(`/proc/${outside.pid}/task/${outside.pid}/children`, 'utf8')
+    return new PbxServer(name, pid.trim())
+  }
+
+  /** Resolves with the output of a shell command, and rejects if it fails. */
+  async run(command: string): Promise<string> {
+    const { stdout } = await execute(
+      'nsenter',
+      ['--all', '--target', this.pid, 'sh', '-c', command],
+      { env },
+    )
+    return stdout.trim()
+  }
+
+  /** Starts a program that runs until the server ends. */
+  spawn(command: readonly string[]): ChildProcess {
+    return spawn('nsenter', ['--all', '--target', this.pid, ...command], {
+      stdio: ['pipe', 'pipe', 'ignore'],
+      env,
+    })
+  }
+
+  async write(path: string, text: string): Promise<void> {
+    const child = this.spawn(['sh', '-c', `cat >'${path}'`])
+    child.stdin!.end(text)
+    await once(child, 'exit')
+  }
+
+  /** Resolves when Asterisk is ready. */
+  async startAsterisk(): Promise<void> {
+    // It would block when the pipe of its console is full.
+    this.spawn(['asterisk', '-f', '-U', 'asterisk', '-G', 'asterisk']).stdout!.resume()
+    await until(() =>
+      this.run('asterisk -rx "core waitfullybooted"').then(
+        (text) => text.includes('fully booted'),
+        () => false,
+      ),
+    )
+    this.#manager = await Manager.connect(
+      this.spawn(['bash', '-c', 'exec 3<>/dev/tcp/127.0.0.1/5038; cat <&3 & exec cat >&3']),
+    )
+  }
+
+  /** Ends the process of Asterisk at once. A new one does not start beside it. */
+  async killAsterisk(): Promise<void> {
+    await this.run(
+      'kill -9 $(cat /run/asterisk/asterisk.pid); while asterisk -rx "core show version"; do sleep 0.02; done >/dev/null 2>&1',
+    )
+  }
+
+  /** The manager interface of Asterisk. */
+  get manager(): Manager {
+    return this.#manager!
+  }
+
+  /** The output of a command of Asterisk's console. */
+  console(command: string): Promise<string> {
+    return this.manager.command(command)
+  }
+
+  /** `DEVICE_STATE()`: what hints and queues of this server see. */
+  device(name: string): Promise<string> {
+    return this.manager.get(`DEVICE_STATE(${name})`)
+  }
+}
+
+const env = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', HOME: '/root' }
+
+/**
+ * Starts a server of each kind on one network. Asterisk runs on them, and Lampfield is installed
+ * but does not run.
+ */
+export async function startPbxServers(
+  life: Lifetime,
+  kinds: readonly Kind[],
+  hosts: readonly string[] = new Lan(life, kinds.length).hosts,
+  startsAsterisk = true,
+): Promise<PbxServer[]> {
+  const program = (await bundle('src/cli/main.ts')).slice(repository.length)
+  const roots: string[] = []
+  for (const { suite } of kinds)
+    roots.push(process.env['ASTERISK_ROOT'] ?? (await debianWithAsterisk(suite)))
+  return Promise.all(
+    kinds.map(async ({ files }, index) => {
+      const name = `pbx${index + 1}`
+      const server = await PbxServer.boot(life, hosts[index]!, roots[index]!, name)
+      await server.run(
+        `hostname ${name}; mkdir -p /run/asterisk /etc/lampfield; chown asterisk: /run/asterisk`,
+      )
+      // As Debian's installer writes it. Asterisk looks up its own name at the start, and would
+      // wait half a minute for a name server.
+      await server.write('/etc/hosts', `127.0.0.1 localhost\n127.0.1.1 ${name}\n`)
+      await server.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node /srv${program} "$@"\n`)
+      await server.write('/usr/local/bin/systemctl', systemctl)
+      for (const [file, text] of Object.entries({ 'manager.conf': manager, ...files }))
+        await server.write(`/etc/asterisk/${file}`, text)
+      await server.run('chmod +x /usr/local/bin/*; chown -R asterisk: /etc/asterisk')
+      if (startsAsterisk) await server.startAsterisk()
+      return server
+    }),
+  )
+}

@@ -1,0 +1,19 @@
+/** The library of earlier releases, for servers of a virtual cluster. */
+import type { createNode } from 'lampfield'
+import { bundleRevision } from './bundle.ts'
+
+export const revisions = {
+  '0.2': '0348c29',
+  '0.3': 'c085828',
+  '0.4': 'a9c76c5',
+  '0.5': '999e915',
+  '0.6': 'aa0db69',
+} as const
+export type Release = keyof typeof revisions
+
+/** Give it to a virtual server as `release`. */
+export async function libraryOf(release: Release): Promise<typeof createNode> {
+  return (
+    (await import(await bundleRevision(revisions[release], 'index'))) as typeof import('lampfield')
+  ).createNode
+}

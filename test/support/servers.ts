@@ -1,0 +1,135 @@
+/**
+ * Servers for tests: real nodes in processes of their own, on loopback or on hosts that are network
+ * namespaces.
+ */
+import { spawn, type ChildProcess } from 'node:child_process'
+import { availableParallelism, loadavg } from 'node:os'
+import { expect, type TestContext } from 'vitest'
+import type { NodeOptions } from '../../src/index.ts'
+import { bundle } from './bundle.ts'
+import type { Inside, Task } from './server-process.ts'
+
+const program = await bundle('test/support/server-process.ts')
+
+interface Call {
+  resolve(result: any): void
+  reject(reason: Error): void
+}
+
+/** A node in a process of its own, which ends with the test. */
+export class Server {
+  readonly #process: ChildProcess
+  readonly #calls = new Map<number, Call>()
+  #lastId = 0
+
+  private constructor(test: TestContext, { host, nodeFlags = [], ...options }: ServerOptions) {
+    const command = [
+      ...(host === undefined ? [] : ['ip', 'netns', 'exec', host]),
+      process.execPath,
+      ...nodeFlags,
+      program,
+    ]
+    this.#process = spawn(command[0]!, command.slice(1), {
+      env: { PATH: process.env['PATH'] },
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+      serialization: 'advanced',
+    })
+    this.#process.on(
+      'message',
+      ({ id, result, error }: { id: number; result?: unknown; error?: string }) => {
+        if (error === undefined) this.#calls.get(id)!.resolve(result)
+        else this.#calls.get(id)!.reject(new Error(error))
+        this.#calls.delete(id)
+      },
+    )
+    this.#process.on('exit', () =>
+      this.#calls.forEach(({ reject }) => reject(new Error('the process ended'))),
+    )
+    this.#process.send({
+      mdns: false,
+      ...(host === undefined && { listen: ['127.0.0.1:0'] }),
+      ...options,
+    })
+    test.onTestFinished(() => this.signal('SIGKILL'))
+  }
+
+  /** Resolves when the node runs. */
+  static async start(test: TestContext, options: ServerOptions = {}): Promise<Server> {
+    const server = new Server(test, options)
+    await new Promise((resolve, reject) => server.#calls.set(0, { resolve, reject }))
+    return server
+  }
+
+  /** Runs a function in the process. It can use only its arguments. */
+  run<Args extends unknown[], Result>(
+    task: (inside: Inside, ...args: Args) => Result,
+    ...args: Args
+  ): Promise<Awaited<Result>> {
+    return this.#call({ source: String(task), args, isCondition: false })
+  }
+
+  /** Resolves when such a function returns true. */
+  async until<Args extends unknown[]>(
+    condition: (inside: Inside, ...args: Args) => boolean | Promise<boolean>,
+    ...args: Args
+  ): Promise<void> {
+    await this.#call({ source: String(condition), args, isCondition: true })
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    this.#process.kill(signal)
+  }
+
+  #call(task: Omit<Task, 'id'>): Promise<any> {
+    const id = (this.#lastId += 1)
+    this.#process.send({ id, ...task })
+    return new Promise((resolve, reject) => this.#calls.set(id, { resolve, reject }))
+  }
+}
+
+/** Starts a server for each of these options. All of them know the address of the first one. */
+export async function startAll(
+  test: TestContext,
+  options: readonly ServerOptions[],
+): Promise<Server[]> {
+  const first = await Server.start(test, options[0])
+  const peers = await first.run(({ node }) => node.addresses())
+  const servers = [
+    first,
+    ...(await Promise.all(options.slice(1).map((each) => Server.start(test, { peers, ...each })))),
+  ]
+  await Promise.all(servers.map((server) => server.until(hasJoined, servers.length)))
+  return servers
+}
+
+/** Whether a node has all entries of so many live servers, with its own. */
+export const hasJoined = ({ node }: Inside, count: number): boolean =>
+  node
+    .members()
+    .filter(({ status, complete }) => complete && (status === 'alive' || status === 'self'))
+    .length === count
+
+/**
+ * Expects that the work ends in time, and prints how long it took. If the machine has other work
+ * too, the limit is up to four times as long.
+ */
+export async function expectWithin(
+  limitMs: number,
+  what: string,
+  work: Promise<unknown>,
+): Promise<void> {
+  const startedAt = performance.now()
+  await work
+  const ms = performance.now() - startedAt
+  process.stderr.write(`${what}: ${Math.round(ms)} ms\n`)
+  expect(ms, what).toBeLessThan(
+    limitMs * Math.min(4, Math.max(1, loadavg()[0]! / availableParallelism())),
+  )
+}
+
+export interface ServerOptions extends NodeOptions {
+  /** From `Lan`. Default: this machine, on loopback. */
+  readonly host?: string
+  /** The options of Node.js. */
+  readonly nodeFlags?: readonly string[]
+}

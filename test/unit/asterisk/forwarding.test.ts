@@ -1,0 +1,75 @@
+/** Asterisk 22 reports nothing when a key changes and its lamp stays, so the node finds it late. */
+import { describe, expect, test } from 'vitest'
+import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
+import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+
+/** Two servers on which 104 forwards to 102. */
+async function startPair(): Promise<[VirtualCluster, VirtualSite, VirtualSite]> {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const servers = await cluster.add(2, {
+    channels: ['device_state', 'mwi', 'shared_db'],
+    clusterKey: new Uint8Array(32),
+  })
+  const sites: VirtualSite[] = []
+  for (const server of servers) {
+    await server.stop()
+    const credentials = { username: 'node', password: 'secret' }
+    const site = new VirtualSite(server, { follow: ['forwarding'], credentials }, { version: 22 })
+    await site.asterisk.start()
+    await site.startNode()
+    sites.push(site)
+  }
+  const [a, b] = sites as [VirtualSite, VirtualSite]
+  await cluster.pass(10_000)
+  a.asterisk.setSwitch('forwarding', '104', '102')
+  await cluster.pass(11_000)
+  return [cluster, a, b]
+}
+
+const targetsOf = (...sites: VirtualSite[]): (string | undefined)[] =>
+  sites.map(({ asterisk }) => asterisk.database.get('CF/104'))
+
+describe('a new forwarding target that the node discovers late', () => {
+  test.each([0, 4000, 8000])(
+    'loses to a later *73 on the other server, %i ms into the polling interval',
+    async (phaseMs) => {
+      const [cluster, a, b] = await startPair()
+      await cluster.pass(phaseMs)
+
+      b.asterisk.setSwitch('forwarding', '104', '202')
+      await cluster.pass(3000)
+      a.asterisk.setSwitch('forwarding', '104', '')
+      await cluster.pass(20_000)
+
+      expect(targetsOf(a, b)).toEqual([undefined, undefined])
+    },
+  )
+
+  test('loses to a later *73 across a network partition', async () => {
+    const [cluster, a, b] = await startPair()
+    cluster.hub.partition([a.server.name])
+
+    b.asterisk.setSwitch('forwarding', '104', '202')
+    await cluster.pass(3000)
+    a.asterisk.setSwitch('forwarding', '104', '')
+    await cluster.pass(20_000)
+    cluster.hub.heal()
+    await cluster.pass(40_000)
+
+    expect(targetsOf(a, b)).toEqual([undefined, undefined])
+  })
+
+  test('wins over an earlier *73 across a network partition', async () => {
+    const [cluster, a, b] = await startPair()
+    cluster.hub.partition([a.server.name])
+
+    a.asterisk.setSwitch('forwarding', '104', '')
+    await cluster.pass(11_000)
+    b.asterisk.setSwitch('forwarding', '104', '202')
+    await cluster.pass(20_000)
+    cluster.hub.heal()
+    await cluster.pass(40_000)
+
+    expect(targetsOf(a, b)).toEqual(['202', '202'])
+  })
+})

@@ -1,0 +1,52 @@
+/** What other servers learn of a user of FreePBX, beside the states of her phones. */
+import { expect, test } from 'vitest'
+import { followUsers } from '../../../src/asterisk/users.ts'
+import { silentLog } from '../../../src/cluster/environment.ts'
+import type { DeviceState } from '../../../src/index.ts'
+import { VirtualCluster } from '../../../src/testing.ts'
+
+async function twoServers() {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [home, other] = (await cluster.add(2)).map(({ node }) => node)
+  followUsers(home!, new Map([['200', ['DAHDI/1', 'PJSIP/5001']]]), silentLog)
+  followUsers(other!, new Map(), silentLog)
+  await cluster.settle()
+  /** An Asterisk reports a state. */
+  const report = async (
+    device: string,
+    state: DeviceState | undefined,
+    node = home!,
+  ): Promise<void> => {
+    await (state === undefined
+      ? node.unset('device_state', device)
+      : node.set('device_state', device, state))
+    await cluster.pass(100)
+  }
+  return { other: other!, report, seen: (device: string) => other!.get('device_state', device) }
+}
+
+test('a user has the combined state of her phones, and not that of a phone with the same name on another server', async () => {
+  const { other, report, seen } = await twoServers()
+  await report('DAHDI/1', 'INUSE', other)
+  await report('DAHDI/1', 'NOT_INUSE')
+  expect(seen('User:200')).toBe('NOT_INUSE')
+  await report('PJSIP/5001', 'RINGING')
+  expect(seen('User:200')).toBe('RINGING')
+  await report('PJSIP/5001', undefined)
+  await report('DAHDI/1', undefined)
+  expect(seen('User:200')).toBeUndefined()
+})
+
+test('an agent pauses while a queue of her own server has her paused', async () => {
+  const { other, report, seen } = await twoServers()
+  const pause = (queue: number): string => `Queue:${queue}_pause_Local/201@from-queue/n`
+  await report(pause(400), 'INUSE', other)
+  expect(seen('Pause:201')).toBeUndefined()
+  // Asterisk reports its devices in any order.
+  await report(pause(400), 'INUSE')
+  await report('PJSIP/201', 'NOT_INUSE')
+  await report(pause(401), 'NOT_INUSE')
+  expect(seen('Pause:201')).toBe('INUSE')
+  await report(pause(400), 'NOT_INUSE')
+  expect(seen('Pause:201')).toBeUndefined()
+})

@@ -1,0 +1,69 @@
+/** The setup reads the files of Asterisk as Asterisk does, however they were saved. */
+import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { expect, test } from 'vitest'
+import { readAsteriskConf } from '../../../src/cli/setup/asterisk-conf.ts'
+import { Draft } from '../../../src/cli/files/draft.ts'
+import { makeDirectory } from '../../support/machine.ts'
+
+const directories = makeDirectory()
+
+function read(files: Readonly<Record<string, string>>) {
+  const directory = mkdtempSync(join(directories, 'etc-'))
+  for (const [name, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, name)), { recursive: true })
+    writeFileSync(join(directory, name), text)
+  }
+  const { sections, faults } = readAsteriskConf(new Draft([]), directory, 'pjsip.conf')
+  return [
+    ...sections.map(
+      ({ name, variables }) =>
+        `${name}: ${variables.map((each) => `${each.name}=${each.value}`).join(' ')}`,
+    ),
+    ...faults.map((fault) => fault.replace(`${directory}/`, '')),
+  ]
+}
+
+test.each([
+  ['with a byte-order mark and CRLF', '\ufeff[100]\r\ntype=endpoint\r\n'],
+  ['with blanks, arrows and capitals', '\n \t[100]  \n\tType =>  endpoint\t'],
+  [
+    'with comments',
+    ';------\n[100] ; desk\ntype=endpoint;--== end ==--;\n;-- [101]\n;-- inner --;\n[102] --;\n',
+  ],
+  ['with a template', '[phone](!)\ntype=endpoint\n[100](Phone)\n'],
+  ['with an addition', '[100]\n[100](+)\ntype=endpoint\n#tryinclude none.conf\n'],
+])('a section is the same %s', (_, text) => {
+  expect(read({ 'pjsip.conf': text })).toEqual(['100: type=endpoint'])
+})
+
+test('an addition goes to the section of its type, and an escaped semicolon begins no comment', () => {
+  const text = '[100]\ntype=endpoint\n[100]\ntype=auth\n[100](+type=auth)\npassword=a\\;b\n'
+  expect(read({ 'pjsip.conf': text })).toEqual([
+    '100: type=endpoint',
+    '100: type=auth password=a;b',
+  ])
+})
+
+test.each(['sites/*/*.conf', '"sites/[ab]/?.conf"', '<sites/{a,b}/1.conf>'])(
+  '#include %s finds its files in order',
+  (pattern) => {
+    const files = {
+      'sites/b/1.conf': '[200]',
+      'sites/a/1.conf': '[100]',
+      'sites/a/.old.conf': '[0]',
+      'sites/a/1.conf~': '[0]',
+    }
+    expect(read({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual(['100: ', '200: '])
+  },
+)
+
+test.each([
+  ['#include phones/*.conf', 'pjsip.conf:2 includes phones/*.conf, which does not exist'],
+  ['#include pjsip*', 'pjsip.conf:2 includes a file that includes it again'],
+  ['[100](phone)', 'pjsip.conf:2 needs a section [phone] above it'],
+  ['[100', 'pjsip.conf:2 lacks the "]"'],
+  ['type=endpoint', 'pjsip.conf:2 belongs to no section'],
+])('the line %s is named, because Asterisk would reject the whole file', (line, fault) => {
+  expect(read({ 'pjsip.conf': `; Phones\n${line}\n` }).at(-1)).toContain(fault)
+})

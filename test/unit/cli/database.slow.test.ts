@@ -1,0 +1,465 @@
+/** Export, import and the deletion of shared values, and Asterisk's `database` commands. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { LampfieldError } from '../../../src/index.ts'
+import { VirtualCluster } from '../../../src/testing.ts'
+import { ServedNode } from '../../support/served-node.ts'
+import { makeDirectory } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
+import { cli, type CliResult } from '../../support/cli.ts'
+
+const file = join(makeDirectory(), 'values')
+let served: ServedNode
+beforeEach(async () => void (served = await ServedNode.start('alpha')))
+afterEach(async () => {
+  vi.restoreAllMocks()
+  await served[Symbol.asyncDispose]()
+})
+
+const lampfield = (...args: string[]): Promise<CliResult> =>
+  cli([...args, '--data-dir', served.directory])
+const shared = ({ node }: ServedNode = served): Record<string, string> =>
+  Object.fromEntries(node.list('shared_db').map(({ key, value }) => [key, value]))
+const put = (values: Record<string, string>): Promise<unknown> =>
+  Promise.all(
+    Object.entries(values).map(([key, value]) => served.node.set('shared_db', key, value)),
+  )
+const csv = (count: number, family = 'n'): string =>
+  `key,value\n${Array.from({ length: count }, (_, number) => `${family}/${number},${number}\n`).join('')}`
+
+function imports(content: string | Uint8Array, ...args: string[]): Promise<CliResult> {
+  writeFileSync(file, content)
+  return lampfield('db', 'import', file, ...args)
+}
+
+describe('export', () => {
+  test('text that a spreadsheet would run or convert begins with an apostrophe', async () => {
+    const changed = [
+      '=1+1',
+      '+4930123',
+      '-1',
+      '@SUM(A1)',
+      '007',
+      '1e5',
+      '1/2',
+      '.5',
+      '(3)',
+      ' =1',
+      'TRUE',
+      'May 1',
+      'sept-2',
+    ]
+    await put(Object.fromEntries(changed.map((value, at) => [`a/${10 + at}`, value])))
+    await put({ '=b/1': 'x', 'desk/104': 'Zoë', 'desk/105': 'x;=1+1', 'desk/106': 'Smith, "Jo"' })
+    expect((await lampfield('db', 'export')).out.split('\n')).toEqual([
+      'key,value,expires',
+      "'=b/1,x,",
+      ...changed.map((value, at) => `a/${10 + at},'${value},`),
+      'desk/104,Zoë,',
+      `desk/105,"x;'=1+1",`,
+      'desk/106,"Smith, ""Jo""",',
+      '',
+    ])
+    expect((await lampfield('db', 'export', '=b')).out).toBe("key,value,expires\n'=b/1,x,\n")
+  })
+
+  test.each([['db export'], ['db show --json']])(
+    'any text of "%s" imports as it was',
+    async (command) => {
+      const { random } = new VirtualCluster({ seed: 1 })
+      const pieces = [
+        ...`''' ",;|=+-@\\{}[]:0aé€😀\u00a0\ufeff\ufffd`,
+        'true',
+        'may',
+        '1E+11',
+        'key',
+      ]
+      const text = (): string =>
+        Array.from(
+          { length: random() * 6 },
+          () => pieces[Math.floor(random() * pieces.length)],
+        ).join('')
+      const values = Object.fromEntries(
+        Array.from({ length: 5000 }, () => [`${text() || 'a'}/${text() || 'b'}`, text()]),
+      )
+      await put(values)
+      const { out } = await lampfield(...command.split(' '))
+      await using other = await ServedNode.start('beta')
+      expect(await cli(['db', 'import', '-', '--node', other.url], out)).toMatchObject({
+        code: 0,
+        err: '',
+      })
+      expect(shared(other)).toEqual(values)
+    },
+  )
+})
+
+describe('import', () => {
+  const values = { 'cidname/5551234': 'Zoë’s, 5 €', 'desk/104': '007', 'desk/105': '' }
+  const rows = [['key', 'value'], ...Object.entries(values)]
+  const table = (separator: string): string =>
+    rows
+      .map(
+        (row) =>
+          row.map((cell) => (cell.includes(',') ? `"${cell}"` : cell)).join(separator) + '\n',
+      )
+      .join('')
+  const formats = {
+    CSV: table(','),
+    JSON: JSON.stringify(
+      rows.slice(1).map(([key, value]) => ({ key, value })),
+      undefined,
+      2,
+    ),
+    "Asterisk's listing": `/cidname/5551234                                  : Zoë’s, 5 €               
+/desk/104                                         : 007                      
+/desk/105                                         :                          
+3 results found.
+`,
+  }
+  const saved: Record<string, (text: string) => string | Uint8Array> = {
+    'as it is': (text) => text,
+    'with a byte-order mark and CRLF': (text) => `\ufeff${text.replaceAll('\n', '\r\n')}`,
+    'with a title': (text) => `Keys and values, 2021\n\n${text}`,
+    'with CR': (text) => text.replaceAll('\n', '\r'),
+    'in UTF-16': (text) => Buffer.from(`\ufeff${text}`, 'utf16le'),
+    'in Windows-1252': (text) =>
+      Buffer.from(text.replace('’', '\x92').replace('€', '\x80'), 'latin1'),
+    'with empty lines and other spaces': (text) => `\n${text.replaceAll(/ *\n/g, ' \n\n')}`,
+  }
+
+  test.each<readonly [string, string | Uint8Array]>([
+    ...Object.entries(formats).flatMap(([format, text]) =>
+      Object.entries(saved).map(([how, save]) => [`${format} ${how}`, save(text)] as const),
+    ),
+    ...[';', '\t', '|', ' , '].map(
+      (separator) => [`CSV with ${JSON.stringify(separator)}`, table(separator)] as const,
+    ),
+    [
+      'CSV with a title and empty rows',
+      `sep=;\nDesks/phones: all\n"Values of the 5" desks;\n;\n${table(';').replaceAll('\n', ';\n;;\n')}`,
+    ],
+    [
+      'CSV with other columns',
+      '"Note","VALUE","Family"," Key"\nx," Zoë’s, 5 € ",cidname,5551234\n"two\nlines",007,desk,104\n,,desk,105',
+    ],
+    [
+      'a listing with its prompts',
+      `pbx1*CLI> database show\n${formats["Asterisk's listing"]}pbx1*CLI> \n`,
+    ],
+    [
+      'CSV with separators and line breaks in its header',
+      'key,"Name, first name","Room,\nfloor, wing",value\ncidname/5551234,,,"Zoë’s, 5 €"\ndesk/104,Jo,1,007\ndesk/105,Al,2,\n',
+    ],
+  ])('%s gives the same values', async (title, content) => {
+    const err = title.endsWith('Windows-1252')
+      ? expect.stringContaining('was read as Windows-1252')
+      : ''
+    expect(await imports(content)).toEqual({ code: 0, out: 'imported 3 values\n', err })
+    expect(shared()).toEqual(values)
+  })
+
+  test('the CSV of the manual', async () => {
+    await imports(example('backup.md', 'family,key,value'))
+    expect(shared()).toEqual({ 'desk/104': '5001', 'cidname/5551234': 'Smith, Jo' })
+  })
+
+  test("colons in the keys and values of Asterisk's listing stay where they are", async () => {
+    const long = `a/${'b:'.repeat(30)}c`
+    await imports(`${'/a/b: c'.padEnd(50)}: d: e\n/${long}: sip:1\n/a/short: f: g\n`)
+    expect(shared()).toEqual({ 'a/b: c': 'd: e', [long]: 'sip:1', 'a/short': 'f: g' })
+  })
+
+  test.each([
+    ['key,value\na/1,x\n\nb,y\n', 4, 'a family and a key'],
+    [`Title\nkey,value\na/1,x\na/2,${'x'.repeat(1001)}\n`, 4, 'at most 1000 characters'],
+    ['key,value\na/1,x\na/2,"two\nlines"\n', 3, 'control characters'],
+    ['key,value,note\na/1,x,"two\nlines"\na/2\n', 4, 'the value is missing'],
+    ['key,value\na/1,x\na/2,Smith, Jo\n', 3, 'more cells'],
+    ['key,value\na/1,x\na/2,"open\na/3,y\n', 3, 'quotation marks'],
+    ['key,value\na/1,x\na/1,x\na/1,y\n', 4, 'line 2 has the same key'],
+    ['key;value\na/1;x\na/2;4,93012E+11\n', 3, 'has rounded this number'],
+    ['family,key,value\ncidname,4.93012E+11,Jo\n', 2, 'has rounded this number'],
+    ['key,value\na/1,4.93012345678901E+018\n', 2, 'has rounded this number'],
+    ['key,value,Value\na/1,x,y\n', 1, 'two columns'],
+    ['key,value,expires\na/1,x,\na/2,x,01/02/2031\n', 3, 'not a time'],
+    ['key,value,expires\na/1,x,\na/2,x,2021-02-30 10:00\n', 3, 'not a time'],
+    ['key,value,expires\na/1,x,\na/2,x,2999-01-01T00:00Z\n', 3, 'within 24 days'],
+    ['[\n{"key": "a/1", "value": "x"},\n{"key": "a/2",\n"value": 7}\n]', 3, 'must be strings'],
+    ['[\n{"key": "a/1", "value": "x"},\n{"key": "a/2" "value": "y"}\n]', 3, 'not JSON'],
+    ['[\n{"key": "a/1", "value": "x"},\n{"key": "a/2", "val', 3, 'cut off'],
+    ['[\n{"key": "a/1", "value": "x"},', 2, 'closing ] is missing'],
+    ['/a/1 : x\nsecond line\n', 2, 'not a line of "database show"'],
+    ['a/1 : x\n/a/2 : y\n', 1, 'not a line of "database show"'],
+    ['a/1,x\n', 1, 'the header key,value'],
+    ['', 1, 'empty'],
+  ])(
+    'fault %#: nothing is written, and the message has the line',
+    async (content, line, reason) => {
+      const { code, out, err } = await imports(content)
+      expect([code, out, shared()]).toEqual([2, '', {}])
+      expect(err.split('\n')).toEqual([
+        expect.stringContaining(`${file}:${line}: `),
+        'lampfield: nothing was imported',
+        '',
+      ])
+      expect(err).toContain(reason)
+    },
+  )
+
+  test('a file that is missing, too large or full of faults gets a short answer', async () => {
+    expect((await lampfield('db', 'import', `${file}.old`)).err).toContain('there is no such file')
+    expect((await lampfield('db', 'import', '/dev/zero')).err).toContain('more than 50 MB')
+    expect((await imports(csv(250_001))).err).toContain('more than 250,000 values')
+    expect((await imports(csv(30, '/'))).err).toMatch(
+      /^(.*a family and a key.*\n){10}.*and 20 more faults\n.*nothing was imported\n$/,
+    )
+  })
+
+  test('over HTTP too, one refused value keeps all from being written', async () => {
+    const wrong = served.client.importValues([
+      { key: 'a/1', value: 'x' },
+      { key: 'a/2', value: '\n' },
+    ])
+    await expect(wrong).rejects.toMatchObject({
+      code: 'invalid-argument',
+      message: expect.stringContaining('value 2'),
+    })
+    expect(shared()).toEqual({})
+  })
+
+  test('it fits below entries_max as a whole, or writes nothing', async () => {
+    await using small = await ServedNode.start('small', [], { entriesMax: 1000 })
+    const importsThere = (text: string): Promise<CliResult> =>
+      cli(['db', 'import', '-', '--data-dir', small.directory], text)
+    const room = 899 - small.node.stats()['entries']!
+    expect(await importsThere(csv(room + 1))).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('entries_max (1000)'),
+    })
+    expect(shared(small)).toEqual({})
+    const both = await Promise.all([importsThere(csv(room, 'a')), importsThere(csv(room, 'b'))])
+    expect([
+      both.map(({ code }) => code).sort((a, b) => a - b),
+      Object.keys(shared(small)).length,
+    ]).toEqual([[0, 1], room])
+    expect((await importsThere(csv(room, both[0].code === 0 ? 'a' : 'b'))).code).toBe(0)
+    await small.node.set('device_state', 'PJSIP/new', 'INUSE')
+  })
+
+  test('it brings back one family, and leaves other keys alone', async () => {
+    await put({ 'desk/1': 'old', 'desk/2': 'old', 'desks/1': 'old' })
+    const { out } = await lampfield('db', 'export')
+    await put({ 'desk/2': 'new', 'desk/3': 'new', 'desks/1': 'new' })
+    await lampfield('db', 'del', 'desk', '1')
+    expect(await imports(out, 'Desk')).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('no value of the family Desk'),
+    })
+    expect((await imports(`${out}other/1,${'x'.repeat(1001)}\n`, 'desk')).out).toBe(
+      'imported 2 values\n',
+    )
+    expect(shared()).toEqual({
+      'desk/1': 'old',
+      'desk/2': 'old',
+      'desk/3': 'new',
+      'desks/1': 'new',
+    })
+  })
+
+  test('forwardings are exported, and skipped by the import, which says so', async () => {
+    await put({ 'CF/104': '0900123', 'desk/104': '5001' })
+    const { out } = await lampfield('db', 'export')
+    expect(out).toContain("CF/104,'0900123")
+    await lampfield('db', 'deltree', 'CF')
+    expect((await imports(out)).out).toBe(
+      'imported 1 value\nskipped 1 call forwarding: the family CF can be set only in Asterisk\n',
+    )
+    expect(shared()).toEqual({ 'desk/104': '5001' })
+  })
+
+  test('expired values are skipped and counted, and the others expire at their time', async () => {
+    const set = vi.spyOn(served.node, 'set')
+    const inAnHour = new Date(Date.now() + 3_600_000)
+    const times = [
+      '2021-01-01 10:00',
+      inAnHour.toISOString(),
+      inAnHour.toLocaleString('sv'),
+      inAnHour.getTime(),
+    ]
+    const { out } = await imports(
+      `key,value,expires\n${times.map((time, at) => `a/${at},x,${time}\n`).join('')}`,
+    )
+    expect([out, Object.keys(shared())]).toEqual([
+      'imported 3 values\nskipped 1 expired value\n',
+      ['a/1', 'a/2', 'a/3'],
+    ])
+    expect(set.mock.calls.map(([, , , options]) => Math.round(options!.ttlMs! / 600_000))).toEqual([
+      6, 6, 6,
+    ])
+  })
+
+  test('100,000 values reach another server, with progress', async () => {
+    await using other = await ServedNode.start('beta', [served])
+    const { out, err } = await imports(csv(100_000))
+    expect(out).toBe('imported 100,000 values\n')
+    expect(err).toMatch(/^10,000 of 100,000 values\n(.*\n){8}100,000 of 100,000 values\n$/)
+    await other.node.until(() => other.node.snapshot('shared_db').size === 100_000)
+    expect(other.node.get('shared_db', 'n/99999')).toBe('99999')
+  })
+
+  test('the node finishes when the command is interrupted', async () => {
+    const values = Array.from({ length: 5000 }, (_, number) => ({ key: `n/${number}`, value: 'x' }))
+    const stop = new AbortController()
+    const headers = { 'content-type': 'application/json' }
+    await fetch(`${served.url}/api/v1/db`, {
+      method: 'POST',
+      headers,
+      body: JSON.stringify({ values }),
+      signal: stop.signal,
+    })
+    stop.abort()
+    await expect.poll(() => Object.keys(shared()).length).toBe(5000)
+  })
+
+  test('the command fails and says so when the node stops halfway', async () => {
+    served.node.addEventListener(
+      'change',
+      ({ detail }) => void (detail.key === 'n/600' && served.server.stop()),
+    )
+    expect(await imports(csv(5000))).toMatchObject({
+      code: 1,
+      out: '',
+      err: expect.stringContaining('repeat the command'),
+    })
+  })
+
+  test('with a full disk all values are set, and the command fails and says so', async () => {
+    const set = served.node.set.bind(served.node)
+    vi.spyOn(served.node, 'set').mockImplementation(async (...args) => {
+      await set(...args)
+      throw new LampfieldError('not-kept', 'make room on the disk')
+    })
+    expect(await imports(csv(2000))).toMatchObject({
+      code: 1,
+      err: expect.stringMatching(/all values were changed.*make room/),
+    })
+    expect(Object.keys(shared())).toHaveLength(2000)
+  })
+})
+
+test('deltree deletes a family on all servers, and never everything', async () => {
+  await using other = await ServedNode.start('beta', [served])
+  await other.node.set('shared_db', 'user/1/name', 'x')
+  await put({ 'user/1/desk': 'x', 'user/10/desk': 'x', 'users/1': 'x' })
+  await expect.poll(() => Object.keys(shared())).toHaveLength(4)
+  for (const family of ['', '/']) expect((await lampfield('db', 'deltree', family)).code).toBe(2)
+  expect(await lampfield('db', 'deltree', '*')).toEqual({
+    code: 1,
+    out: '',
+    err: 'there is no family *\n',
+  })
+  expect((await lampfield('db', 'deltree', 'user', '1')).out).toBe('deleted 2 values\n')
+  expect((await lampfield('db', 'deltree', '/user/')).out).toBe('deleted 1 value\n')
+  await expect.poll(() => shared(other)).toEqual({ 'users/1': 'x' })
+})
+
+test("the console answers Asterisk's database commands in its words", async () => {
+  const [put, show] = example('values.md', 'database put').match(/(?<=-rx ').*(?=')/g) as [
+    string,
+    string,
+  ]
+  const listing =
+    '/cidname/5551234                                  : Jo Smith                 \n1 results found.'
+  const dialogue = [
+    [put, 'Updated database successfully'],
+    ['database put AMPUSER 104/name ""', 'Updated database successfully'],
+    ['database get cidname 5551234', 'Value: Jo Smith'],
+    [show, listing],
+    ['database show AMPUSER 105', '0 results found.'],
+    ['database deltree AMPUSER 104', '1 database entries removed.'],
+    ['database deltree AMPUSER', 'Database entries do not exist.'],
+    ['DATABASE SHOW', listing],
+    ['database del cidname 5551234', 'Database entry removed.'],
+    ['database del cidname 5551234', 'Database entry does not exist.'],
+    [
+      'database put CF 104 0900123',
+      'the family CF has the forwardings of users: set them in Asterisk',
+    ],
+    ['database put desk 104', 'Usage: database put <family> <key> <value>'],
+    ['database show a b c', 'Usage: database show [family] [keytree]'],
+  ]
+  const { out } = await cli(
+    ['console', '--data-dir', served.directory],
+    dialogue.map(([line]) => `${line}\n`).join(''),
+  )
+  expect(out).toBe(dialogue.map(([, answer]) => `${answer}\n`).join(''))
+  expect(await lampfield('-rx', 'database get cidname 5551234')).toEqual({
+    code: 1,
+    out: 'Database entry not found.\n',
+    err: '',
+  })
+})
+
+describe('expiry', () => {
+  async function expectShown(expiresAt: number): Promise<void> {
+    const local = new Date(expiresAt).toLocaleString('sv')
+    const visitor = { key: 'visitor/1', value: 'lobby', expiresAt }
+    expect((await lampfield('db', 'show')).out).toBe(
+      `KEY        VALUE  EXPIRES\ndesk/104   5001   -\nvisitor/1  lobby  ${local}\n`,
+    )
+    expect(JSON.parse((await lampfield('db', 'show', '--json')).out)).toEqual([
+      { key: 'desk/104', value: '5001' },
+      visitor,
+    ])
+    expect(await served.client.value('visitor/1')).toEqual(visitor)
+    expect(await (await fetch(`${served.url}/api/v1/db?expiring=true`)).json()).toEqual([visitor])
+    expect((await lampfield('explain', 'visitor/1')).out).toMatch(
+      new RegExp(`^visitor/1 is lobby until ${local}\\. .*\n.*EXPIRES\n.*${local}\n$`),
+    )
+    expect((await lampfield('db', 'export')).out).toContain(
+      `visitor/1,lobby,'${new Date(expiresAt).toISOString()}\n`,
+    )
+    expect((await lampfield('db', 'show', 'desk')).out).toBe('KEY       VALUE\ndesk/104  5001\n')
+  }
+
+  test('commands and routes print the expiry that the node reports', async () => {
+    const { node } = served
+    const expiresAt = Date.UTC(2031, 11, 24, 18)
+    await put({ 'desk/104': '5001', 'visitor/1': 'lobby' })
+    const [[desk, visitor], explain] = [node.list('shared_db'), node.explain.bind(node)]
+    vi.spyOn(node, 'list').mockReturnValue([desk!, { ...visitor!, expiresAt }])
+    vi.spyOn(node, 'explain').mockImplementation((channel, key) => {
+      const explanation = explain(channel, key)
+      return {
+        ...explanation,
+        expiresAt,
+        entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })),
+      }
+    })
+    await expectShown(expiresAt)
+  })
+
+  test('the expiry of "db put --for" is shown on another server, and survives export and import', async () => {
+    await using writer = await ServedNode.start('beta', [served])
+    const inEightHours = expect.closeTo(Date.now() + 8 * 3_600_000, -5)
+    await cli(['db', 'put', 'desk', '104', '5001', '--data-dir', writer.directory])
+    await cli(['db', 'put', 'visitor', '1', 'lobby', '--for', '8h', '--data-dir', writer.directory])
+    await expect.poll(() => Object.keys(shared())).toHaveLength(2)
+    const { expiresAt } = served.node.explain('shared_db', 'visitor/1')
+    expect(expiresAt).toEqual(inEightHours)
+    await expectShown(expiresAt!)
+    for (const command of ['db export', 'db show --json']) {
+      await using other = await ServedNode.start('gamma')
+      await cli(
+        ['db', 'import', '-', '--data-dir', other.directory],
+        (await lampfield(...command.split(' '))).out,
+      )
+      expect(await other.client.values()).toEqual([
+        { key: 'desk/104', value: '5001' },
+        { key: 'visitor/1', value: 'lobby', expiresAt: inEightHours },
+      ])
+    }
+  })
+})

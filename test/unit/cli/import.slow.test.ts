@@ -1,0 +1,183 @@
+/** An import stores what its file says or reports the difference, and can replace a family. */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { ServedNode } from '../../support/served-node.ts'
+import { makeDirectory } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
+import { cli, type CliResult } from '../../support/cli.ts'
+
+const file = join(makeDirectory(), 'values')
+let served: ServedNode
+beforeEach(async () => void (served = await ServedNode.start('alpha')))
+afterEach(() => served[Symbol.asyncDispose]())
+
+const lampfield = (...args: string[]): Promise<CliResult> =>
+  cli([...args, '--data-dir', served.directory])
+const shared = (): Record<string, string> => Object.fromEntries(served.node.snapshot('shared_db'))
+
+function imports(content: string | Uint8Array, ...args: string[]): Promise<CliResult> {
+  writeFileSync(file, content)
+  return lampfield('db', 'import', file, ...args)
+}
+
+function send(method: string, values: readonly unknown[]): Promise<Response> {
+  const headers = { 'content-type': 'application/json' }
+  return fetch(`${served.url}/api/v1/db?family=cidname`, {
+    method,
+    headers,
+    body: JSON.stringify({ values }),
+  })
+}
+
+describe("Asterisk's listing", () => {
+  test.for([
+    ['/a/1 : x\n3 results found.\n', ':2: Asterisk found 3 results, but the listing has 1'],
+    ['/a/1 : x\n', ':1: the listing ends without "results found"'],
+  ] as const)('%j is imported with a warning', async ([listing, warning]) => {
+    expect(await imports(listing)).toEqual({
+      code: 0,
+      out: 'imported 1 value\n',
+      err: expect.stringContaining(warning),
+    })
+  })
+
+  test('several listings in a file are counted one by one', async () => {
+    const { err } = await imports('/a/1 : x\n1 results found.\n/b/1 : x\n1 results found.\n')
+    expect(err).toBe('')
+  })
+
+  test('a key is padded to 50 bytes, not characters', async () => {
+    await imports(`${'/a/ééé'.padEnd(47)}: x: y\n1 results found.\n`)
+    expect(shared()).toEqual({ 'a/ééé': 'x: y' })
+  })
+})
+
+describe('encodings', () => {
+  // The bytes of the second name are also valid UTF-8.
+  const czech = Buffer.from('key,value\na/1,Dvo\xf8\xe1k\na/2,V\xdd\x8aKA\n', 'latin1')
+  const inUtf8 = 'key,value\na/1,Dvořák\na/2,VÝŠKA\n'
+
+  test('the warning shows the first line whose encoding was assumed', async () => {
+    expect((await imports(czech)).err).toMatch(/:2: .* Windows-1252: "a\/1,Dvoøák".* --encoding/)
+  })
+
+  test.for([czech, `\ufeff${inUtf8}`])(
+    '--encoding yields only to a byte-order mark (%#)',
+    async (content) => {
+      expect(await imports(content, '--encoding', 'Windows-1250')).toMatchObject({
+        code: 0,
+        err: '',
+      })
+      expect(shared()).toEqual({ 'a/1': 'Dvořák', 'a/2': 'VÝŠKA' })
+    },
+  )
+
+  test.for([
+    [czech, 'utf-8', 2, 'line 2 is not utf-8'],
+    [czech, 'czech', 2, '"czech" is not an encoding such as windows-1250'],
+    ['key,value\na/1,Zoë\n', 'cp1250', 0, 'looks like UTF-8'],
+  ] as const)('a wrong --encoding is reported (%#)', async ([content, encoding, code, message]) => {
+    expect(await imports(content, '--encoding', encoding)).toMatchObject({
+      code,
+      err: expect.stringContaining(message),
+    })
+  })
+})
+
+test.for([
+  ['key,value\n555,Jo\n', 2],
+  ['key,value\n555,Jo\ncidname/556,Al\n', 0],
+] as const)('a key without a family is reported with its line (%#)', async ([content, code]) => {
+  expect(await imports(content, 'cidname')).toMatchObject({
+    code,
+    err: expect.stringMatching(/:2: the key has no family.* cidname\/555/),
+  })
+})
+
+test("the console reads backslashes and quotation marks as Asterisk's does", async () => {
+  await lampfield('-rx', String.raw`database put a 1 "Jo \"JJ\" Smith"`)
+  await lampfield('-rx', String.raw`database put a 2 Jo\ Smith\\`)
+  await lampfield('-rx', 'database put a 3 name="Jo Smith"')
+  expect(shared()).toEqual({ 'a/1': 'Jo "JJ" Smith', 'a/2': 'Jo Smith\\', 'a/3': 'name=Jo Smith' })
+})
+
+describe('JSON over HTTP', () => {
+  test('an expiry of null is none, and a short number is its digits', async () => {
+    await (await send('POST', [{ key: 'a/1', value: 5001, expiresAt: null }])).text()
+    expect(shared()).toEqual({ 'a/1': '5001' })
+  })
+
+  test.for([null, 2 ** 62])('the value %s is refused', async (value) => {
+    expect((await send('POST', [{ key: 'a/1', value }])).status).toBe(400)
+  })
+})
+
+describe('--replace', () => {
+  const before = { 'cidname/1': 'Al', 'cidname/2': 'Bo', 'cidname/3': 'Cy', 'cidnames/1': 'x' }
+  const replace = (content: string): Promise<CliResult> => imports(content, 'cidname', '--replace')
+  beforeEach(async () => {
+    for (const [key, value] of Object.entries(before))
+      await served.node.set('shared_db', key, value)
+  })
+
+  test('it writes only the differences, and deletes last', async () => {
+    const written: string[] = []
+    served.node.addEventListener(
+      'entry',
+      ({ detail }) => void written.push(`${detail.key} ${JSON.stringify(detail.value)}`),
+    )
+    writeFileSync(file, 'key,value\ncidname/1,Al\ncidname/2,Bob\ncidname/4,Di\n')
+    const [, ...words] = example('backup.md', '--replace').trim().split(' ')
+
+    const { out } = await lampfield(...words.map((word) => (word.endsWith('.csv') ? file : word)))
+
+    expect(out).toBe('imported 2 values\ndeleted 1 value\nkept 1 unchanged value\n')
+    expect(written).toEqual(['cidname/2 "Bob"', 'cidname/4 "Di"', 'cidname/3 undefined'])
+  })
+
+  test('it deletes what another server has set, on that server too', async () => {
+    await using other = await ServedNode.start('beta', [served])
+    await other.node.set('shared_db', 'cidname/9', 'Ed')
+    await expect.poll(shared).toHaveProperty(['cidname/9'])
+
+    await replace('key,value\ncidname/1,Al\n')
+
+    await expect
+      .poll(() => Object.fromEntries(other.node.snapshot('shared_db')))
+      .toEqual({ 'cidname/1': 'Al', 'cidnames/1': 'x' })
+  })
+
+  test('another expiry is a difference, and the same one is not', async () => {
+    const content = `key,value,expires\ncidname/1,Al,${Date.now() + 3_600_000}\n`
+    expect((await replace(content)).out).toMatch(/^imported 1 value/)
+    expect((await replace(content)).out).toMatch(/^imported 0 values/)
+  })
+
+  test.for([
+    '',
+    'key,value\n',
+    '[]',
+    'key,value\ndesk/1,x\n',
+    'key,value\ncidname/1,x\ncidname/2\n',
+    'key,value\ncidname/1,x\n2,y\n',
+    'key,value,expires\ncidname/1,x,2021-01-01 10:00\n',
+    '/cidname/1 : x\n3 results found.\n',
+    '/cidname/1 : x\n',
+  ])('the file %j changes nothing', async (content) => {
+    expect((await replace(content)).code).toBe(2)
+    expect(shared()).toEqual(before)
+  })
+
+  test('it needs a family', async () => {
+    expect((await imports('key,value\na/1,x\n', '--replace')).err).toContain('needs a family')
+  })
+
+  test.for([[[]], [[{ key: 'desk/1', value: 'x' }]]])(
+    'over HTTP, %j changes nothing',
+    async ([values]) => {
+      expect((await send('PUT', values!)).status).toBe(400)
+      expect(shared()).toEqual(before)
+    },
+  )
+})

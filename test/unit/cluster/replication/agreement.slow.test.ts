@@ -1,0 +1,220 @@
+/** Every server shows the same lasting value, and `check` compares what they show. */
+import type { Node } from 'lampfield'
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { libraryOf } from '../../../support/releases.ts'
+
+type Servers = [VirtualServer, VirtualServer, VirtualServer]
+const db = 'shared_db'
+const minuteMs = 60_000
+const hourMs = 60 * minuteMs
+
+async function startServers(count: number, options = {}) {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const servers = (await cluster.add(count, {
+    channels: [db, 'device_state'],
+    ...options,
+  })) as Servers
+  await cluster.settle()
+  return { cluster, servers }
+}
+
+const shownBy = (servers: readonly VirtualServer[], key: string): unknown[] =>
+  servers.map(({ node }) => node.get(db, key))
+
+/** Collects the values that a node shows, in their order. */
+const recordInto = (shown: unknown[]) => (node: Node) =>
+  node.addEventListener('change', ({ detail }) => shown.push(detail.after))
+
+async function restartAs(server: VirtualServer, release: VirtualServer['release']): Promise<void> {
+  await server.stop()
+  server.release = release
+  await server.start()
+}
+
+async function setAndDelete(cluster: VirtualCluster, { node }: VirtualServer, count: number) {
+  for (let number = 0; number < count; number += 1) {
+    void node.set(db, `call/${number}`, 'x')
+    void node.unset(db, `call/${number}`)
+    if (number % 500 === 0) await cluster.pass(50)
+  }
+  await cluster.pass(10_000)
+}
+
+describe('invariant 16: the expiry time stays', () => {
+  test('for a server that was paused while the value was set', async () => {
+    const { cluster, servers } = await startServers(3)
+    const [author, paused] = servers
+    cluster.hub.pause(paused.name)
+    await author.node.set(db, 'site/night', 'on', { ttlMs: minuteMs })
+    await cluster.pass(2 * minuteMs)
+    cluster.hub.resume(paused.name)
+
+    await cluster.pass(1000)
+    expect(shownBy(servers, 'site/night')).toEqual([undefined, undefined, undefined])
+  })
+
+  test('when a server boots with its clock a day ahead, which is corrected at once', async () => {
+    const { cluster, servers } = await startServers(2)
+    const [author, early] = servers
+    await author.node.set(db, 'site/night', 'on', { ttlMs: 8 * hourMs })
+    await cluster.pass(1000)
+    for (const server of servers) await server.stop()
+
+    early.clockOffsetMs = 24 * hourMs
+    for (const server of [early, author]) await server.start()
+    early.clockOffsetMs = 0
+
+    await cluster.pass(15_000)
+    expect(shownBy(servers, 'site/night')).toEqual(['on', 'on'])
+  })
+
+  test('after a power cut in which one clock stood still', async () => {
+    const { cluster, servers } = await startServers(2)
+    const [author, late] = servers
+    await author.node.set(db, 'site/night', 'on', { ttlMs: hourMs })
+    await cluster.pass(1000)
+    for (const server of servers) server.kill({ power: true })
+    await cluster.pass(2 * hourMs)
+
+    late.clockOffsetMs = -2 * hourMs
+    for (const server of servers) await server.start()
+    await cluster.pass(10_000)
+    late.clockOffsetMs = 0
+
+    await cluster.pass(15_000)
+    expect(shownBy(servers, 'site/night')).toEqual([undefined, undefined])
+  })
+})
+
+describe('a value that has lost', () => {
+  test('is not shown for a moment by a server that joins without its disk', async () => {
+    const { cluster, servers } = await startServers(2)
+    const [a, b] = servers
+    await a.node.set(db, 'site/mode', 'night')
+    await cluster.pass(1000)
+    await b.node.set(db, 'site/mode', 'day')
+    await cluster.pass(1000)
+    await b.stop()
+    b.disk.clear()
+
+    const shown: unknown[] = []
+    await b.start({}, recordInto(shown))
+    await cluster.pass(10_000)
+    expect(shown).toEqual(['day'])
+  })
+
+  test('under release 0.4 does not return when the deletion of its key is forgotten', async () => {
+    const { cluster, servers } = await startServers(3)
+    const [loser, winner] = servers
+    const today = loser.release
+    for (const server of servers) await restartAs(server, await libraryOf('0.4'))
+    await loser.node.set(db, 'site/mode', 'older')
+    await cluster.pass(5000)
+    await winner.node.set(db, 'site/mode', 'newer')
+    await cluster.pass(5000)
+    for (const server of servers) await restartAs(server, today)
+    await cluster.pass(10_000)
+
+    await loser.stop()
+    await winner.node.unset(db, 'site/mode')
+    await cluster.pass(1000)
+    await setAndDelete(cluster, winner, 10_100)
+    await loser.start()
+
+    await cluster.pass(20_000)
+    expect(shownBy(servers, 'site/mode')).toEqual([undefined, undefined, undefined])
+  })
+})
+
+test('a cluster with release 0.4 comes to rest after one of 12,000 deleted keys is set again', async () => {
+  const { cluster, servers } = await startServers(2)
+  const [today, earlier] = servers
+  await restartAs(earlier, await libraryOf('0.4'))
+  await setAndDelete(cluster, today, 12_000)
+  await today.node.set(db, 'call/11000', 'again')
+  await cluster.pass(2 * minuteMs)
+
+  const bytesIn = (): number =>
+    servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
+  const before = bytesIn()
+  await cluster.pass(minuteMs)
+  expect(shownBy(servers, 'call/11000')).toEqual(['again', 'again'])
+  expect(bytesIn() - before).toBeLessThan(50_000)
+})
+
+describe('check', () => {
+  test('names a key and both values where the servers show different states', async () => {
+    const { cluster, servers } = await startServers(2, { latestDevices: ['Custom:*'] })
+    const [plain] = await cluster.add(1)
+    await servers[0].node.set('device_state', 'Custom:night', 'INUSE')
+    await cluster.pass(1000)
+    await servers[1].node.set('device_state', 'Custom:night', 'NOT_INUSE')
+    await cluster.pass(5000)
+
+    const { members } = await cluster.letRun(plain!.node.check())
+    expect(members.map(({ verdict }) => verdict)).toEqual(['differs', 'differs'])
+    expect(members[0]!.findings).toContainEqual(
+      expect.stringMatching(
+        /NOT_INUSE.* for "Custom:night" in device_state, and this node .*INUSE/,
+      ),
+    )
+  })
+
+  test('agrees in a healthy cluster in which 200 lamps and some values keep changing', async () => {
+    const { cluster, servers } = await startServers(3)
+    const change = (): void => {
+      const { node } = servers[Math.floor(3 * cluster.random())]!
+      const number = Math.floor(200 * cluster.random())
+      void node.set('device_state', `PJSIP/${number}`, cluster.random() < 0.5 ? 'INUSE' : 'RINGING')
+      if (number < 20) void node.set(db, `desk/${number}`, String(cluster.random()))
+      cluster.clock.after(10 * cluster.random(), change)
+    }
+    change()
+
+    for (let round = 0; round < 30; round += 1) {
+      await cluster.pass(500)
+      const { members } = await cluster.letRun(servers[round % 3]!.node.check())
+      expect(members.flatMap(({ findings }) => findings)).toEqual([])
+    }
+  })
+})
+
+test('a data directory of another cluster says how many values and deletions it brings along', async () => {
+  const { cluster, servers } = await startServers(1, { cluster: 'test' })
+  const [tested] = servers
+  for (const key of ['a/1', 'a/2', 'a/3']) await tested.node.set(db, key, 'x')
+  await tested.node.unset(db, 'a/3')
+  await tested.stop()
+
+  const warnings: string[] = []
+  const log = { debug() {}, info() {}, error() {}, warn: (line: string) => warnings.push(line) }
+  Object.assign(tested.options, { cluster: 'office', log })
+  await tested.start()
+  await cluster.pass(100)
+  expect(warnings).toEqual([
+    expect.stringMatching(/"test".* values \(2\) and deletions \(1\).* empty/),
+  ])
+})
+
+test('explain marks only the winning write as used', async () => {
+  const { cluster, servers } = await startServers(2)
+  await servers[0].node.set(db, 'site/mode', 'night')
+  await cluster.pass(100)
+  await servers[1].node.set(db, 'site/mode', 'day')
+  await cluster.pass(100)
+
+  const used = servers[0].node.explain(db, 'site/mode').entries.filter(({ counted }) => counted)
+  expect(used.map(({ value }) => value)).toEqual(['day'])
+})
+
+test('list and explain show when an own entry expires that is not lasting', async () => {
+  const { servers } = await startServers(1)
+  const { node } = servers[0]
+  await node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: minuteMs })
+
+  const [entry] = node.explain('device_state', 'Custom:job').entries
+  const expiresAt = expect.closeTo(entry!.time + minuteMs, -1)
+  expect(entry).toMatchObject({ expiresAt })
+  expect(node.list('device_state')).toMatchObject([{ expiresAt }])
+})

@@ -1,0 +1,204 @@
+/**
+ * Damage to a real store. A damaged record is left out, with an alarm. The remedy for a store that
+ * cannot be opened gives up its data, so nothing else is called `store-damaged`.
+ */
+import {
+  cpSync,
+  readFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import { ClassicLevel } from 'classic-level'
+import { createNode, type Node } from 'lampfield'
+import { seededRandom } from '../../../../src/testing/virtual-clock.ts'
+import { expect, test } from 'vitest'
+import { makeDirectory } from '../../../support/machine.ts'
+import { libraryOf } from '../../../support/releases.ts'
+
+const directory = makeDirectory()
+
+const fileOf = (store: string, name: RegExp): string =>
+  join(
+    store,
+    readdirSync(store).find((file) => name.test(file))!,
+  )
+
+function replace(file: string, make: (file: string) => void): void {
+  rmSync(file)
+  make(file)
+}
+
+async function writeRaw(store: string): Promise<void> {
+  const level = new ClassicLevel(store)
+  await level.put('entity', '{')
+  await level.close()
+}
+
+const cases: [name: string, code: string, change: (store: string) => unknown][] = [
+  ['a manifest that is missing', 'store-damaged', (store) => rmSync(fileOf(store, /^MANIFEST/))],
+  [
+    'a manifest that is overwritten',
+    'store-damaged',
+    (store) => writeFileSync(fileOf(store, /^MANIFEST/), 'x'.repeat(100)),
+  ],
+  ['a table that is missing', 'store-damaged', (store) => rmSync(fileOf(store, /\.ldb$/))],
+  [
+    'a table that is cut off',
+    'store-damaged',
+    (store) => writeFileSync(fileOf(store, /\.ldb$/), 'x'),
+  ],
+  [
+    'a file FORMAT that is cut off',
+    'store-damaged',
+    (store) => writeFileSync(join(store, 'FORMAT'), '{'),
+  ],
+  [
+    'a lock file that is a directory',
+    'data-directory-unusable',
+    (store) => replace(join(store, 'LOCK'), mkdirSync),
+  ],
+  [
+    'a lock file that links to itself',
+    'data-directory-unusable',
+    (store) => replace(join(store, 'LOCK'), (file) => symlinkSync(file, file)),
+  ],
+]
+
+test.for(cases)('%s is %s', async ([, code, change]) => {
+  const dataDirectory = mkdtempSync(join(directory, 'data-'))
+  await using node = createNode({ dataDirectory, mdns: false, listen: ['127.0.0.1:0'] })
+  // The second start writes a table.
+  for (let run = 0; run < 2; run += 1) await node.start().then(() => node.stop())
+  await change(join(dataDirectory, 'store'))
+  await expect(node.start()).rejects.toMatchObject({ code })
+})
+
+const nodeIn = (dataDirectory: string, options = {}, create = createNode): Node =>
+  create({
+    dataDirectory,
+    mdns: false,
+    listen: ['127.0.0.1:0'],
+    channels: ['shared_db'],
+    ...options,
+  })
+
+async function damageAlarmsOf(node: Node): Promise<string[]> {
+  const { alarms } = await node.check({ signal: AbortSignal.timeout(60_000) })
+  return alarms.filter((alarm) => alarm.includes('damaged'))
+}
+
+/** Returns a data directory whose table has these values. */
+async function directoryWith(values: Record<string, string>): Promise<string> {
+  const dataDirectory = mkdtempSync(join(directory, 'data-'))
+  const node = nodeIn(dataDirectory)
+  await node.start()
+  await Promise.all(Object.entries(values).map(([key, value]) => node.set('shared_db', key, value)))
+  await node.stop()
+  await node.start()
+  await node.stop()
+  return dataDirectory
+}
+
+const valuesOf = (node: Node): Record<string, string> =>
+  Object.fromEntries(node.list('shared_db').map(({ key, value }) => [key, value]))
+
+const numbers = Object.fromEntries(
+  Array.from({ length: 40 }, (_, index) => [`desk/${index}`, `0171555${1000 + 37 * index}`]),
+)
+
+test('a record that is not JSON is left out, and an alarm names it', async () => {
+  const dataDirectory = await directoryWith(numbers)
+  await writeRaw(join(dataDirectory, 'store'))
+
+  await using node = nodeIn(dataDirectory)
+  await node.start()
+  expect(valuesOf(node)).toEqual(numbers)
+  expect(await damageAlarmsOf(node)).toEqual([expect.stringContaining('left out 1 ("entity")')])
+})
+
+test('invariant 17: a changed bit does not reach a healthy server, which repairs the value', async () => {
+  const dataDirectory = mkdtempSync(join(directory, 'data-'))
+  await using healthy = nodeIn(mkdtempSync(join(directory, 'data-')))
+  await healthy.start()
+  await using damaged = nodeIn(dataDirectory, { peers: healthy.addresses() })
+  await damaged.start()
+  await damaged.set('shared_db', 'desk/1', '01715550123')
+  await healthy.until(() => healthy.get('shared_db', 'desk/1'))
+  await damaged.stop()
+
+  // Opening the store moves its log into a table.
+  const store = join(dataDirectory, 'store')
+  const level = new ClassicLevel(store, { compression: false })
+  await level.open()
+  await level.close()
+  const table = fileOf(store, /\.ldb$/)
+  const text = readFileSync(table, 'latin1')
+  expect(text).toContain('01715550123')
+  writeFileSync(table, text.replaceAll('01715550123', '01715550127'), 'latin1')
+
+  await damaged.start()
+  await damaged.settled()
+  expect(healthy.get('shared_db', 'desk/1')).toBe('01715550123')
+  expect(damaged.get('shared_db', 'desk/1')).toBe('01715550123')
+  expect(await damageAlarmsOf(damaged)).toEqual([expect.stringContaining('desk/1')])
+})
+
+const seed = Number(process.env['SEED'] ?? 1)
+
+test(`invariant 17: with any changed bit a start has the right values, or reports damage (SEED=${seed})`, async () => {
+  const original = await directoryWith(numbers)
+  const random = seededRandom(seed)
+  const outcomes = { right: 0, reported: 0, refused: 0 }
+
+  for (let round = 0; round < 120; round += 1) {
+    const dataDirectory = mkdtempSync(join(directory, 'bit-'))
+    cpSync(original, dataDirectory, { recursive: true })
+    const file = fileOf(
+      join(dataDirectory, 'store'),
+      [/\.ldb$/, /\.ldb$/, /\.log$/, /^MANIFEST/][round % 4]!,
+    )
+    const bytes = readFileSync(file)
+    const bit = Math.floor(random() * bytes.length * 8)
+    bytes[bit >> 3]! ^= 1 << (bit & 7)
+    writeFileSync(file, bytes)
+
+    const place = `bit ${bit} of ${file}`
+    const alarms: string[] = []
+    await using node = nodeIn(dataDirectory)
+    node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
+    const refusal = await node.start().catch((error: unknown) => error)
+    if (refusal !== undefined) {
+      expect(refusal, place).toMatchObject({ code: 'store-damaged' })
+      outcomes.refused += 1
+    } else if (alarms.includes('not-kept')) {
+      expect(numbers, place).toMatchObject(valuesOf(node))
+      outcomes.reported += 1
+    } else {
+      expect(valuesOf(node), place).toEqual(numbers)
+      outcomes.right += 1
+    }
+  }
+  expect(outcomes.reported).toBeGreaterThan(10)
+})
+
+test.for(['0.5', '0.6'] as const)(
+  'what release %s writes into a store of today is no damage',
+  async (release) => {
+    const dataDirectory = await directoryWith(numbers)
+    const earlier = nodeIn(dataDirectory, {}, await libraryOf(release))
+    await earlier.start()
+    expect(valuesOf(earlier)).toEqual(numbers)
+    await earlier.set('shared_db', 'desk/1', 'changed')
+    await earlier.stop()
+
+    await using node = nodeIn(dataDirectory)
+    await node.start()
+    expect(valuesOf(node)).toEqual({ ...numbers, 'desk/1': 'changed' })
+    expect(await damageAlarmsOf(node)).toEqual([])
+  },
+)

@@ -1,0 +1,144 @@
+/** What a start does with a real data directory: after a crash, and while another node uses it. */
+import { execFile } from 'node:child_process'
+import { once } from 'node:events'
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
+import { join } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import { Worker } from 'node:worker_threads'
+import { createNode } from 'lampfield'
+import { afterEach, describe, expect, test, vi } from 'vitest'
+import { silentLog } from '../../../../src/cluster/environment.ts'
+import { bundle } from '../../../support/bundle.ts'
+import { makeDirectory } from '../../../support/machine.ts'
+
+const directory = makeDirectory()
+const secondCopy = await bundle('src/index.ts')
+
+const optionsFor = (dataDirectory = mkdtempSync(join(directory, 'data-'))) => ({
+  dataDirectory,
+  mdns: false,
+  listen: ['127.0.0.1:0'],
+})
+
+/** A store with Custom:door in a table. */
+async function usedStore() {
+  const options = optionsFor()
+  const node = createNode(options)
+  await node.start()
+  await node.set('device_state', 'Custom:door', 'INUSE')
+  await node.stop()
+  await node.start()
+  await node.stop()
+
+  const store = join(options.dataDirectory, 'store')
+  const table = readdirSync(store).find((file) => file.endsWith('.ldb'))!
+  return { options, store, table: readFileSync(join(store, table)) }
+}
+
+afterEach(() => vi.unstubAllEnvs())
+
+describe('invariant 18: a start after a crash', () => {
+  test.for([0, 0.5])(
+    'needs no temporary directory when %d of a table was written',
+    async (part) => {
+      const { options, store, table } = await usedStore()
+      writeFileSync(join(store, '000099.ldb'), table.subarray(0, table.length * part))
+      vi.stubEnv('TMPDIR', join(directory, 'missing'))
+
+      await using node = createNode(options)
+      await node.start()
+      expect(node.get('device_state', 'Custom:door')).toBe('INUSE')
+    },
+  )
+
+  test('opens the store with a warning if a suspect table cannot be tested', async () => {
+    const { options, store, table } = await usedStore()
+    // After a power failure, an unfinished table can have its end and lack its beginning.
+    writeFileSync(join(store, '000099.ldb'), table.fill(0, 0, 20))
+    vi.stubEnv('NODE_OPTIONS', '--no-such-option')
+
+    const warn = vi.fn()
+    await using node = createNode({ ...options, log: { ...silentLog, warn } })
+    await node.start()
+    expect(node.get('device_state', 'Custom:door')).toBe('INUSE')
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining('could not be tested'))
+  })
+
+  test('succeeds when the crash interrupted the creation of the store', async () => {
+    const options = optionsFor()
+    mkdirSync(join(options.dataDirectory, 'store'))
+    for (const file of ['LOG', 'LOCK', 'MANIFEST-000001', '000001.dbtmp']) {
+      writeFileSync(join(options.dataDirectory, 'store', file), '')
+    }
+
+    await using node = createNode(options)
+    await node.start()
+    expect(node.status).toBe('running')
+  })
+})
+
+describe('the lock of the data directory', () => {
+  const outcomeOf = (node: ReturnType<typeof createNode>) =>
+    node.start().then(
+      () => node.stop(),
+      (error) => error.code,
+    )
+  const attemptIn = (data: string): string =>
+    `import(${JSON.stringify(secondCopy)})` +
+    `.then(({ createNode }) => createNode(${JSON.stringify(optionsFor(data))}))` +
+    `.then(${String(outcomeOf)})`
+
+  const attempts = {
+    'the same library': (data: string) => outcomeOf(createNode(optionsFor(data))),
+    'a second copy of the library': async (data: string) =>
+      outcomeOf((await import(secondCopy)).createNode(optionsFor(data))),
+    'a symbolic link'(data: string) {
+      symlinkSync(data, `${data}-link`)
+      return outcomeOf(createNode(optionsFor(`${data}-link`)))
+    },
+    async 'a worker thread'(data: string) {
+      const report = "(code) => require('node:worker_threads').parentPort.postMessage(code)"
+      const worker = new Worker(`${attemptIn(data)}.then(${report})`, { eval: true })
+      return (await once(worker, 'message'))[0]
+    },
+  }
+
+  test.for(Object.entries(attempts))(
+    'holds after a second start through %s',
+    async ([, attempt]) => {
+      const options = optionsFor()
+      await using node = createNode(options)
+      await node.start()
+      expect(await attempt(options.dataDirectory)).toBe('data-directory-in-use')
+
+      const script = `${attemptIn(options.dataDirectory)}.then(console.log)`
+      const { stdout } = await promisify(execFile)(process.execPath, ['-e', script])
+      expect(stdout).toBe('data-directory-in-use\n')
+    },
+  )
+})
+
+describe('a write while start() is pending', () => {
+  test('replaces the stored value', async () => {
+    const { options } = await usedStore()
+    await using node = createNode(options)
+    const started = node.start()
+    const isAcknowledged = () =>
+      node.set('device_state', 'Custom:door', 'BUSY').then(
+        () => true,
+        () => false,
+      )
+    while (!(await isAcknowledged())) await setImmediate()
+
+    await started
+    expect(node.get('device_state', 'Custom:door')).toBe('BUSY')
+  })
+})

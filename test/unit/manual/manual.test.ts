@@ -1,0 +1,170 @@
+/**
+ * What holds for every page: links lead somewhere, commands and settings exist, and each example
+ * has a test.
+ */
+import { execFileSync } from 'node:child_process'
+import { existsSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { expect, test } from 'vitest'
+import { readConfiguration } from '../../../src/cli/configuration/configuration.ts'
+import { commands, commonFlags } from '../../../src/cli/program.ts'
+import { has, makeDirectory } from '../../support/machine.ts'
+import { blocksOf, example, filesIn, pathOf, read, root } from '../../support/manual-pages.ts'
+
+const directory = makeDirectory()
+const manual = filesIn('src/manual', '.md')
+const written = ['README.md', ...manual.filter((path) => !path.includes('/reference/'))]
+const documents = [
+  'README.md',
+  ...['src', 'test', 'bench'].flatMap((folder) => filesIn(folder, '.md')),
+]
+const proseOf = (path: string): string => read(path).replaceAll(/```[^]*?```/g, '')
+
+/** As GitHub makes them from headings. */
+const anchorsOf = (path: string): string[] =>
+  [...proseOf(path).matchAll(/^#+ (.+)/gm)].map(([, title]) =>
+    title!
+      .toLowerCase()
+      .replaceAll(/[^\w -]/g, '')
+      .replaceAll(' ', '-'),
+  )
+
+const linksOf = (path: string): { link: string; target: string; anchor: string | undefined }[] =>
+  [
+    ...proseOf(path)
+      .replaceAll(/`[^`]*`/g, '')
+      .matchAll(/\]\((?!https?:)([^)#]*)(?:#([^)]+))?\)/g),
+  ].map(([link, file, anchor]) => ({
+    link: `${path}: ${link}`,
+    target: file === '' ? path : join(dirname(path), file!),
+    anchor,
+  }))
+
+test('every link leads to a file and a heading', () => {
+  const broken = documents
+    .flatMap(linksOf)
+    .filter(
+      ({ target, anchor }) =>
+        !existsSync(join(root, target)) ||
+        (anchor !== undefined && !anchorsOf(target).includes(anchor)),
+    )
+  expect(broken.map(({ link }) => link)).toEqual([])
+})
+
+test('the npm package has every file that its pages link to', () => {
+  const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
+    cwd: root,
+    encoding: 'utf8',
+  })
+  const [{ files }] = Object.values(JSON.parse(listing)) as [{ files: { path: string }[] }]
+  const packed = files.map(({ path }) => path)
+  const links = documents.filter((path) => packed.includes(path)).flatMap(linksOf)
+  expect(packed).toContain('README.md')
+  expect(links.filter(({ target }) => !packed.includes(target)).map(({ link }) => link)).toEqual([])
+})
+
+test('README is short, and leads to every page', () => {
+  expect(read('README.md').trimEnd().split('\n').length).toBeLessThanOrEqual(100)
+  expect(manual.filter((path) => !read('README.md').includes(`(${path})`))).toEqual([])
+})
+
+test('lines have at most 120 characters, tables aside', () => {
+  const isLong = (line: string): boolean => line.length > 120 && !line.startsWith('|')
+  expect(documents.flatMap((path) => read(path).split('\n').filter(isLong))).toEqual([])
+})
+
+test('every command and flag that a page names exists', () => {
+  const unknown = written.flatMap((path) => {
+    const spans = [...proseOf(path).matchAll(/`(lampfield\s[^`]+)`/g)].map(([, span]) =>
+      span!.replaceAll(/\s+/g, ' '),
+    )
+    const scripts = blocksOf(path).filter(({ language }) => language === 'sh')
+    const lines = scripts.flatMap(
+      ({ text }) => text.match(/(?<=^|npx |[&|] )lampfield [^\n#&|>]+/gm) ?? [],
+    )
+    return [...spans, ...lines].filter((line) => {
+      const command = commands.find(({ usage }) =>
+        `${line} `.startsWith(`lampfield ${usage.replace(/ [<[].*/, '')} `),
+      )
+      const known = [
+        '--help',
+        '--version',
+        ...Object.keys({ ...commonFlags, ...command?.options }).map((flag) => flag.split(' ')[0]),
+      ]
+      return (
+        (command === undefined && !line.startsWith('lampfield -')) ||
+        line.match(/(?<= )--[\w-]+/g)?.some((flag) => !known.includes(flag))
+      )
+    })
+  })
+  expect(unknown).toEqual([])
+})
+
+test('every example of lampfield.conf is accepted', () => {
+  const config = join(directory, 'lampfield.conf')
+  const findings = written.flatMap((path) =>
+    blocksOf(path)
+      .filter(({ language }) => language === 'ini')
+      .flatMap(({ text }) => {
+        writeFileSync(config, text)
+        const { faults, warnings } = readConfiguration({ config }, {})
+        return [...faults, ...warnings].map(({ sentence }) => `${path}: ${sentence}`)
+      }),
+  )
+  expect(findings).toEqual([])
+})
+
+test('every other example is taken by a test, unless it is output', () => {
+  const calls = filesIn('test', '.ts').flatMap((path) => [
+    ...read(path).matchAll(/\bexample\(\s*'([^']+)',\s*'([^']+)',?\s*\)/g),
+  ])
+  const taken = calls.map(([, page, words]) => `${pathOf(page!)}\n${example(page!, words!)}`)
+  const blocks = written.flatMap((path) =>
+    blocksOf(path)
+      .filter(({ language }) => !['ini', 'text', 'mermaid'].includes(language))
+      .map(({ text }) => `${path}\n${text}`),
+  )
+  expect(blocks.filter((block) => !taken.includes(block))).toEqual([])
+})
+
+test('the presence program is the one that runs on three servers in e2e/library/examples.test.ts', () => {
+  expect(read('test/examples/presence.ts')).toContain(example('library.md', 'WebSocketServer'))
+})
+
+test('the alert rules are accepted by Prometheus, name metrics that exist, and fire', (t) => {
+  if (!has('promtool')) return t.skip()
+  const rules = example('monitoring.md', 'alert:')
+  for (const name of rules.match(/lampfield_\w+/g)!)
+    expect(read('src/manual/reference/metrics.md')).toContain(`\`${name}\``)
+  const series = Object.entries({
+    'up{job="lampfield",instance="down"}': 0,
+    'up{job="lampfield",instance="well"}': 1,
+    'lampfield_members{status="dead",instance="missing"}': 1,
+    'lampfield_members{status="alive",instance="alone"}': 0,
+    'lampfield_members{status="dead",instance="well"}': 0,
+    'lampfield_members{status="alive",instance="well"}': 2,
+    'lampfield_alarms{instance="refused"}': 0,
+    'lampfield_asterisk_problems{instance="refused"}': 1,
+    'lampfield_alarms{instance="well"}': 0,
+  })
+  const firing = ['down', 'missing', 'alone', 'refused'].map((instance) => ({
+    labels: `{instance="${instance}"}`,
+    value: 1,
+  }))
+  const check = {
+    input_series: series.map(([name, value]) => ({ series: name, values: `${value}+0x10` })),
+    promql_expr_test: [
+      {
+        expr: 'count by (instance) (ALERTS{alertstate="firing"})',
+        eval_time: '8m',
+        exp_samples: firing,
+      },
+    ],
+  }
+  writeFileSync(join(directory, 'rules.yml'), rules)
+  writeFileSync(
+    join(directory, 'test.yml'),
+    JSON.stringify({ rule_files: ['rules.yml'], tests: [{ interval: '1m', ...check }] }),
+  )
+  execFileSync('promtool', ['test', 'rules', 'test.yml'], { cwd: directory, stdio: 'pipe' })
+})

@@ -1,0 +1,44 @@
+/**
+ * The pages in src/manual/reference say what the program and the library have. `npm run manual`
+ * writes them.
+ */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { startNode } from '../../support/cli.ts'
+import { freePort, makeDirectory } from '../../support/machine.ts'
+import { until } from '../../support/wait.ts'
+import { root } from '../../support/manual-pages.ts'
+import { commandsPage, httpPage, libraryPage, metricsPage, settingsPage } from './reference.ts'
+
+const directory = makeDirectory()
+const expectPage = (name: string, text: string): Promise<void> =>
+  expect(text, 'this page is out of date: run "npm run manual"').toMatchFileSnapshot(
+    join(root, 'src/manual/reference', name),
+  )
+
+test('the reference of commands is up to date', () => expectPage('commands.md', commandsPage()))
+
+test('the reference of settings is up to date', () => expectPage('settings.md', settingsPage()))
+
+test('the reference of the library is up to date', () => expectPage('library.md', libraryPage()))
+
+test('the references of routes and metrics are up to date', async (t) => {
+  // The bridge has metrics of its own. Its Asterisk need not exist.
+  const config = join(directory, 'lampfield.conf')
+  writeFileSync(
+    config,
+    `[asterisk]\nmode = bridge\nsip_listen = ${await freePort()}\nasterisk = ${await freePort()}\n`,
+  )
+  const node = await startNode(join(directory, 'data'), [
+    '--config',
+    config,
+    '--http',
+    '127.0.0.1:0',
+  ])
+  t.onTestFinished(async () => void (await node.stop('SIGKILL')))
+  await until(() => node.log().includes('the page is at'))
+  const [url] = /http:\/\/[\d.:]+/.exec(node.log())!
+  await expectPage('http.md', httpPage(await (await fetch(`${url}/api/v1/openapi.json`)).json()))
+  await expectPage('metrics.md', metricsPage(await (await fetch(`${url}/metrics`)).text()))
+})

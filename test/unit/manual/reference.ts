@@ -1,0 +1,263 @@
+/**
+ * Makes the reference pages of the manual from the tables of the program and the types of the
+ * library.
+ */
+import { dirname, join } from 'node:path'
+import ts from 'typescript'
+import { rows } from '../../../src/cli/configuration/configuration.ts'
+import { commands, commonFlags } from '../../../src/cli/program.ts'
+import { read } from '../../support/manual-pages.ts'
+
+const page = (title: string, ...parts: string[]): string =>
+  `${[`# ${title}`, '<!-- "npm run manual" writes this page from the source. -->', ...parts].filter((part) => part !== '').join('\n\n')}\n`
+
+const wrap = (text: string, first = '', indent = ' '.repeat(first.length)): string =>
+  first +
+  text
+    .replaceAll(/\s+/g, ' ')
+    .trim()
+    // A line that begins with one of these signs would be a list, a quotation or a table.
+    .replaceAll(
+      new RegExp(`(.{1,${120 - indent.length}})(?: (?![-+*>|#])|$)`, 'g'),
+      `$1\n${indent}`,
+    )
+    .trimEnd()
+
+/** Text of a help, in which no sign is markup. */
+const plain = (text = ''): string =>
+  text.replaceAll(/`[^`]*`|[*<]/g, (found) => (found.length > 1 ? found : `\\${found}`))
+const code = (text: string): string => (text.includes('`') ? `\`\` ${text} \`\`` : `\`${text}\``)
+
+const table = (head: string[], body: string[][]): string =>
+  body.length === 0
+    ? ''
+    : [head, head.map(() => '---'), ...body]
+        .map((cells) => `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |`)
+        .join('\n')
+
+const flagTable = (flags: Readonly<Record<string, string>>): string =>
+  table(
+    ['flag', 'meaning'],
+    Object.entries(flags).map(([flag, meaning]) => [code(flag), plain(meaning)]),
+  )
+
+export function commandsPage(): string {
+  return page(
+    'Commands',
+    wrap(`Most commands query the node that runs on this machine, and need the rights of root or of its user. The exit code is 0, 1 if there is
+      a problem, or 2 for a usage error. Every command takes these flags:`),
+    flagTable(commonFlags),
+    ...commands.flatMap(({ usage, help, options = {}, examples = [] }) => [
+      `## ${code(usage)}`,
+      wrap(plain(help)),
+      flagTable(options),
+      examples.length === 0
+        ? ''
+        : ['```sh', ...examples.map((example) => `lampfield ${example}`), '```'].join('\n'),
+    ]),
+  )
+}
+
+export function settingsPage(): string {
+  return page(
+    'Settings',
+    wrap(`Settings are in \`/etc/lampfield/lampfield.conf\`, as \`name = value\` below their section. A comment begins with \`;\`. An
+      environment variable overrides the file. A setting of \`[general]\` is also a flag of \`lampfield start\`, which overrides both: \`key_file\`
+      is \`--key-file\`. A list can span several lines. A path is relative to the directory of the file.`),
+    ...[...new Set(rows.map(({ section }) => section))].flatMap((section) => [
+      `## [${section}]`,
+      table(
+        ['setting', 'default', 'meaning', 'variable'],
+        rows
+          .filter((row) => row.section === section)
+          .map(({ key, placeholder, isList, usual, help, variable }) => [
+            code(`${key} = ${placeholder}`) + (isList ? ' (list)' : ''),
+            code(usual),
+            plain(help),
+            code(variable),
+          ]),
+      ),
+    ]),
+  )
+}
+
+export function httpPage({ paths }: any): string {
+  const routes = Object.entries<any>(paths).flatMap(([path, methods]) =>
+    Object.entries<any>(methods).map(([method, { summary, parameters = [] }]) => [
+      code(`${method.toUpperCase()} ${path}`),
+      plain(summary),
+      parameters
+        .map(({ name, description, schema }: any) => {
+          const usual =
+            schema.default === undefined ? '' : ` (default ${code(String(schema.default))})`
+          return `${code(name)}${usual}${description === undefined ? '' : `: ${plain(description)}`}`
+        })
+        .join('<br>'),
+    ]),
+  )
+  return page(
+    'HTTP',
+    wrap(`A node serves these routes at the address of its setting \`http\`: see [Monitoring](../monitoring.md#the-page). Any address but loopback
+      needs the token, as a bearer token or as the password. Parameters are in the query or in the body. Names and shapes follow the REST
+      interface of Asterisk, and \`/api/v1/openapi.json\` of a running node describes every answer.`),
+    wrap(`A body is JSON or form data, in UTF-8 or in the \`charset\` of its \`Content-Type\`. A body that is declared as Latin-1 but is valid
+      UTF-8 is read as UTF-8. An empty body, and \`null\` for an optional parameter, are the same as none. Send a shared value as a string:
+      a number that would be rounded is refused.`),
+    table(['route', 'meaning', 'parameters'], routes),
+  )
+}
+
+export function metricsPage(exposition: string): string {
+  // Totals also have the names of earlier releases, without `_total`.
+  const metrics = [
+    ...exposition.matchAll(
+      /^# HELP (lampfield_\w+) (?!The same as lampfield_)(.*)\n# TYPE \w+ (\w+)/gm,
+    ),
+  ]
+  return page(
+    'Metrics',
+    wrap(`\`/metrics\` has these for Prometheus, and the usual \`process_\` and \`nodejs_\` ones. Those of another server have the labels \`member\`
+      and \`entity\`. Those of Asterisk exist while the bridge is on. [Monitoring](../monitoring.md#prometheus) has rules for alerts.`),
+    table(
+      ['metric', 'type', 'meaning'],
+      metrics
+        .map(([, name, help, type]) => [code(name!), type!, plain(help)])
+        .sort((a, b) => (a[0]! < b[0]! ? -1 : 1)),
+    ),
+  )
+}
+
+export function libraryPage(): string {
+  return page(
+    'Reference of the library',
+    'All that the package exports. [The library](../library.md) shows how to begin.',
+    ...Object.entries({ lampfield: 'src/index.ts', 'lampfield/testing': 'src/testing.ts' }).flatMap(
+      ([name, path]) => [
+        `## ${code(name)}`,
+        ...exportsOf(path).filter(isCallable).flatMap(describe),
+      ],
+    ),
+  )
+}
+
+type Declaration = ts.NamedDeclaration & { readonly name: ts.Identifier }
+
+const parse = (path: string): ts.SourceFile =>
+  ts.createSourceFile(path, read(path), ts.ScriptTarget.Latest, true)
+
+/** The declarations that a file exports, from its own text and from other files. */
+function exportsOf(path: string): Declaration[] {
+  return parse(path).statements.flatMap((statement) => {
+    if (ts.isExportDeclaration(statement) && statement.moduleSpecifier !== undefined) {
+      const { moduleSpecifier, exportClause } = statement
+      const all = exportsOf(join(dirname(path), (moduleSpecifier as ts.StringLiteral).text))
+      const names = (exportClause as ts.NamedExports | undefined)?.elements.map(
+        ({ name }) => name.text,
+      )
+      return names?.flatMap((wanted) => all.filter(({ name }) => name.text === wanted)) ?? all
+    }
+    if (!hasModifier(statement, ts.SyntaxKind.ExportKeyword)) return []
+    return (ts.isVariableStatement(statement)
+      ? statement.declarationList.declarations
+      : [statement]) as readonly ts.Node[] as Declaration[]
+  })
+}
+
+const hasModifier = (node: ts.Node, kind: ts.SyntaxKind): boolean =>
+  ts.canHaveModifiers(node) &&
+  ts.getModifiers(node)?.some((modifier) => modifier.kind === kind) === true
+
+/** False for the implementation behind overloads. */
+const isCallable = (
+  node: ts.NamedDeclaration,
+  index: number,
+  all: readonly ts.NamedDeclaration[],
+): boolean =>
+  !(
+    (ts.isFunctionDeclaration(node) || ts.isMethodDeclaration(node)) &&
+    node.body !== undefined &&
+    isOverload(node, index, all)
+  )
+
+const isOverload = (
+  { name }: ts.NamedDeclaration,
+  index: number,
+  all: readonly ts.NamedDeclaration[],
+): boolean => name?.getText() === all[index - 1]?.name?.getText()
+
+const isPublic = (member: ts.NamedDeclaration): boolean =>
+  ![ts.SyntaxKind.PrivateKeyword, ts.SyntaxKind.ProtectedKeyword].some((kind) =>
+    hasModifier(member, kind),
+  ) &&
+  member.name?.getText().startsWith('#') !== true &&
+  !ts.getJSDocTags(member).some(({ tagName }) => tagName.text === 'internal')
+
+function describe(declaration: Declaration, index: number, all: readonly Declaration[]): string[] {
+  const title = isOverload(declaration, index, all) ? '' : `### ${code(declaration.name.text)}`
+  if (!ts.isClassDeclaration(declaration) && !ts.isInterfaceDeclaration(declaration))
+    return [
+      title,
+      wrap(code(signatureOf(declaration))),
+      wrap(commentOf(declaration)),
+      alternativesOf(declaration).join('\n'),
+    ]
+  const members = [...declaration.members].filter(isCallable).filter(isPublic)
+  const head = declaration
+    .getSourceFile()
+    .text.slice(declaration.getStart(), declaration.members.pos - 1)
+  return [
+    title,
+    wrap(code(tidy(head))),
+    wrap(commentOf(declaration)),
+    members
+      .map((member) => wrap(`${code(signatureOf(member))} ${commentOf(member)}`, '- '))
+      .join('\n'),
+  ]
+}
+
+/** The members of a union that have a comment, as the items of a list. */
+function alternativesOf(declaration: ts.Node): string[] {
+  if (!ts.isTypeAliasDeclaration(declaration) || !ts.isUnionTypeNode(declaration.type)) return []
+
+  const { text } = declaration.getSourceFile()
+  const { pos, types } = declaration.type
+  return types.flatMap((member, index) => {
+    // The comment is before the bar, so TypeScript does not attach it to the member.
+    const before = text.slice(types[index - 1]?.end ?? pos, member.getStart())
+    const comment = /\/\*\*([^]*?)\*\//.exec(before)?.[1]?.replaceAll(/^ *\*/gm, '')
+    return comment === undefined ? [] : wrap(`${code(signatureOf(member))} ${plain(comment)}`, '- ')
+  })
+}
+
+/** A declaration without its body. A constant without a type keeps its value. */
+function signatureOf(node: ts.Node): string {
+  const { body, initializer, type } = node as {
+    body?: ts.Node
+    initializer?: ts.Node
+    type?: ts.Node
+  }
+  const arrow =
+    initializer !== undefined && ts.isArrowFunction(initializer)
+      ? initializer.equalsGreaterThanToken
+      : undefined
+  const end =
+    (body ?? arrow)?.getStart() ??
+    (initializer !== undefined && type !== undefined ? type.end : node.end)
+  return tidy(
+    node
+      .getSourceFile()
+      .text.slice(node.getStart(), end)
+      .replace(arrow === undefined ? /^/ : / = (async )?/, ''),
+  )
+}
+
+const tidy = (source: string): string =>
+  source
+    .replaceAll(/\/\*[^]*?\*\/|\/\/ .*|\b(export|readonly(?= \w+\??:)|override|async) /g, '')
+    .replaceAll(/(?<=[^\s{(,=|<])\n\s*(?=\w+\??:)/g, '; ')
+    .replaceAll(/\s+/g, ' ')
+    .replaceAll(/(?<=\() |,? (?=\))/g, '')
+    .trim()
+
+const commentOf = (node: ts.Node): string =>
+  plain(ts.getTextOfJSDocComment(ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)?.comment))

@@ -1,0 +1,22 @@
+/** The licence notices that the npm package and the Debian package include. */
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { makeDirectory } from '../../support/machine.ts'
+import { root } from '../../support/manual-pages.ts'
+
+const file = join(makeDirectory(), 'notices')
+execFileSync('npx', ['tsx', 'src/packaging/notices.ts', file], { cwd: root })
+const [, ...notices] = readFileSync(file, 'utf8').split(/^={80}\n/m)
+const nameOf = (notice: string): string => notice.split(/\s/, 1)[0]!
+
+test.for(['libp2p', 'fastify', 'preact', 'classic-level', 'LevelDB', 'Snappy'])(
+  '%s has a notice',
+  (name) => expect(notices.map(nameOf)).toContain(name),
+)
+
+test('every heading has the terms of a licence, and not only a link to them', () => {
+  const withoutTerms = notices.filter((notice) => !/permission|permitted/i.test(notice))
+  expect(withoutTerms.map(nameOf)).toEqual([])
+})
