@@ -13,7 +13,7 @@ const rooms = {
  * The folders of src/cluster from the bottom up. Each may import those before it, and the files
  * that all of them stand on.
  */
-const layers = ['network', 'feed', 'storage', 'membership', 'replication', 'inspection']
+const layers = ['network', 'feed', 'storage', 'membership', 'replication', 'inspection', 'runtime']
 const ground = ['environment', 'event-queue', 'options', 'version', 'views']
 
 /** Packages that only one room may use. */

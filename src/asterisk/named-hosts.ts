@@ -5,7 +5,7 @@
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
 import type { Cancel, Clock } from '../cluster/environment.ts'
-import { networkCards } from '../cluster/network/cards.ts'
+import { networkCards } from '../cluster/network/interfaces.ts'
 import type { Udp, UdpSocket } from './machine.ts'
 
 /** A container that is replaced has another address within seconds. */

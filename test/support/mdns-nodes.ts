@@ -2,14 +2,14 @@
  * The discovery of many nodes in one process, as if all were connected with each other. Its
  * argument is their number. It prints a line when all have started.
  */
-import '../../src/cluster/network/compat-node-20.ts'
+import '../../src/cluster/network/workarounds/compat-node-20.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { start } from '@libp2p/interface'
 import type { MulticastDNSComponents } from '@libp2p/mdns'
 import { createLibp2p } from 'libp2p'
 import { createIdentity } from '../../src/cluster/network/identity.ts'
-import { MdnsSupplement } from '../../src/cluster/network/mdns-supplement.ts'
-import { Mdns } from '../../src/cluster/network/mdns.ts'
+import { MdnsSupplement } from '../../src/cluster/network/discovery/mdns-supplement.ts'
+import { Mdns } from '../../src/cluster/network/discovery/mdns.ts'
 import { protocolsOf } from '../../src/cluster/network/protocols.ts'
 
 const count = Number(process.argv[2])

@@ -1,6 +1,6 @@
 /** Reads the durations that people type. */
 import { invalid } from '../../model/error.ts'
-import { ttlMaxMs } from '../../model/version.ts'
+import { ttlMaxMs } from '../../model/crdt/version.ts'
 import type { Call } from './command.ts'
 
 const unitMs = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }

@@ -1,7 +1,7 @@
 /** Entries and retired ranges as JSON arrays, which is their form on the wire and on disk. */
-import { deleter } from '../../model/registers.ts'
-import type { Range } from '../../model/retired.ts'
-import { ttlMaxMs, type Stamp, type Written } from '../../model/version.ts'
+import { deleter } from '../../model/crdt/registers.ts'
+import type { Range } from '../../model/crdt/retired.ts'
+import { ttlMaxMs, type Stamp, type Written } from '../../model/crdt/version.ts'
 
 /** Each release ignores the fields that it does not know. 0 stands for none and for false. */
 export type StampTuple = readonly [

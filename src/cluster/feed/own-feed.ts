@@ -1,5 +1,5 @@
 /** The feed of this node: it commits changes, compacts itself, and signs its heads. */
-import type { Written } from '../../model/version.ts'
+import type { Written } from '../../model/crdt/version.ts'
 import type { Identity } from '../network/identity.ts'
 import { entryTupleOf, parseEntry } from './entry.ts'
 import { descriptionKey, Feed } from './feed.ts'

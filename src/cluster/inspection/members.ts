@@ -1,6 +1,6 @@
 /** Members and channels, as listings show them. */
 import type { EntityId } from '../../model/entity-id.ts'
-import type { Registers } from '../../model/registers.ts'
+import type { Registers } from '../../model/crdt/registers.ts'
 import { leaderOf } from '../membership/election/leader.ts'
 import type { Standing } from '../membership/liveness/health.ts'
 import { isStandby, type DescribedMember, type Member } from '../membership/member.ts'

@@ -2,8 +2,8 @@
 import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
 import type { PeerId } from '@libp2p/interface'
-import { decorate } from './decorate.ts'
-import { GossipStreams } from './gossip-streams.ts'
+import { decorate } from './workarounds/decorate.ts'
+import { GossipStreams } from './workarounds/gossip-streams.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
 import type { NetworkHandlers } from './network.ts'
 

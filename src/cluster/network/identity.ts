@@ -5,7 +5,7 @@
 import { createPublicKey, generateKeyPairSync, sign, verify, type KeyObject } from 'node:crypto'
 import { publicKeyFromRaw } from '@libp2p/crypto/keys'
 import { peerIdFromPublicKey, peerIdFromString } from '@libp2p/peer-id'
-import { networkCards } from './cards.ts'
+import { networkCards } from './interfaces.ts'
 
 /**
  * The key of a running node. Its peer ID contains the public key, so that every node can check a

@@ -3,7 +3,7 @@
  * fails in a cluster without its line. These comments are true for libp2p 3.6.2, gossipsub 17.2.9
  * and yamux 8.0.3. After an upgrade, check each one in the library, and delete those that are not.
  */
-import './compat-node-20.ts'
+import './workarounds/compat-node-20.ts'
 import { getCiphers } from 'node:crypto'
 import type { gossipsub, GossipSub } from '@chainsafe/libp2p-gossipsub'
 import { noise, pureJsCrypto } from '@chainsafe/libp2p-noise'
@@ -14,10 +14,10 @@ import type { ConnectionGater, ConnectionProtector, Libp2p } from '@libp2p/inter
 import { tcp } from '@libp2p/tcp'
 import { createLibp2p } from 'libp2p'
 import { reachable } from './address.ts'
-import { joinedWrites, withFewerWrites } from './fewer-writes.ts'
+import { joinedWrites, withFewerWrites } from './workarounds/fewer-writes.ts'
 import type { Identity } from './identity.ts'
 import { limits } from './limits.ts'
-import type { Mdns } from './mdns.ts'
+import type { Mdns } from './discovery/mdns.ts'
 
 export type Libp2pNode = Libp2p<{ identify: Identify; pubsub: GossipSub; addresses: OwnAddresses }>
 

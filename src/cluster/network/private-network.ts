@@ -5,7 +5,7 @@ import { preSharedKey } from '@libp2p/pnet'
 import { byteStream } from '@libp2p/utils'
 import type { Log } from '../environment.ts'
 import { hostOf } from './address.ts'
-import { joinedWrites } from './fewer-writes.ts'
+import { joinedWrites } from './workarounds/fewer-writes.ts'
 import { limits } from './limits.ts'
 
 /** A connection begins with the ID of its key: a hash, which tells nothing about the key. */

@@ -3,7 +3,7 @@
  * on disk, and withdraws them when their lifetime is over.
  */
 import { isLasting, type AnyChannel } from '../../model/channel.ts'
-import type { Stamp, Written } from '../../model/version.ts'
+import type { Stamp, Written } from '../../model/crdt/version.ts'
 import type { Work } from '../event-queue.ts'
 import type { OwnFeed } from '../feed/own-feed.ts'
 import { idOf, type Key } from '../feed/segment.ts'

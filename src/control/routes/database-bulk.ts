@@ -5,7 +5,7 @@ import { fullPart } from '../../cluster/replication/entry-limit.ts'
 import { databaseChannel, keyFaultOf } from '../../model/channel.ts'
 import { databaseTextFault, forwardings } from '../../model/database.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
-import { ttlMaxMs } from '../../model/version.ts'
+import { ttlMaxMs } from '../../model/crdt/version.ts'
 import type { DatabaseValue, Progress } from '../schemas.ts'
 
 /**

@@ -2,7 +2,7 @@
  * Release 0.5 writes a time to live without an expiry time, and drops that time from the values
  * that it passes on. These functions give such a value one.
  */
-import type { Ttl, Written } from '../../../model/version.ts'
+import type { Ttl, Written } from '../../../model/crdt/version.ts'
 import type { KeptEnd, KeptVersion } from '../../storage/node-store.ts'
 import { clockJitterMs } from './expiry-clock.ts'
 

@@ -6,7 +6,7 @@
  * The ceiling keeps a value from staying too long meanwhile. It is on the monotonic clock, and
  * never before the true end.
  */
-import type { Expiry } from '../../../model/version.ts'
+import type { Expiry } from '../../../model/crdt/version.ts'
 import type { Clock } from '../../environment.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 

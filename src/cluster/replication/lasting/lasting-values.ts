@@ -9,8 +9,8 @@ import { isLasting, isPersistent } from '../../../model/channel.ts'
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { EntityId } from '../../../model/entity-id.ts'
 import { nameFault } from '../../../model/name.ts'
-import { Registers } from '../../../model/registers.ts'
-import type { Range } from '../../../model/retired.ts'
+import { Registers } from '../../../model/crdt/registers.ts'
+import type { Range } from '../../../model/crdt/retired.ts'
 import { refusalOf } from '../../../model/value.ts'
 import {
   deletionAfter,
@@ -22,7 +22,7 @@ import {
   type Value,
   type Version,
   type Written,
-} from '../../../model/version.ts'
+} from '../../../model/crdt/version.ts'
 import type { Cancel, Clock } from '../../environment.ts'
 import type { EventSink, Work } from '../../event-queue.ts'
 import type { Feed } from '../../feed/feed.ts'

@@ -1,6 +1,6 @@
 /** Gives each lasting write of this node a dot that no other write has. */
 import { hash } from 'node:crypto'
-import { digitsOf, type Dot } from '../../../model/version.ts'
+import { digitsOf, type Dot } from '../../../model/crdt/version.ts'
 import type { OwnFeed } from '../../feed/own-feed.ts'
 
 export class Stamper {

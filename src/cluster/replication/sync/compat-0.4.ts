@@ -8,8 +8,8 @@
  */
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import { latestReducer, newestOf } from '../../../model/reducer.ts'
-import type { Registers } from '../../../model/registers.ts'
-import { isWrittenAs, writtenOf, type Version } from '../../../model/version.ts'
+import type { Registers } from '../../../model/crdt/registers.ts'
+import { isWrittenAs, writtenOf, type Version } from '../../../model/crdt/version.ts'
 import type { Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
 import type { LastingItem, SyncRequest } from '../../feed/messages.ts'

@@ -3,15 +3,15 @@
  * of the groups where it differs. A second request has the checksums of the buckets in the groups
  * that differ, and gets the content of the buckets that differ.
  */
-import { fanOut } from '../../../model/buckets.ts'
-import type { Range } from '../../../model/retired.ts'
+import { fanOut } from '../../../model/crdt/buckets.ts'
+import type { Range } from '../../../model/crdt/retired.ts'
 import {
   versionOf,
   writtenOf,
   type Expiry,
   type Ttl,
   type Version,
-} from '../../../model/version.ts'
+} from '../../../model/crdt/version.ts'
 import type { Clock } from '../../environment.ts'
 import type { Work } from '../../event-queue.ts'
 import { rangeTupleOf, readRange, readStamp, stampTupleOf } from '../../feed/entry.ts'

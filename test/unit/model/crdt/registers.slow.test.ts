@@ -1,15 +1,15 @@
 /** The merge of lasting values, against a model that forgets nothing. A failure names its seed. */
 import { entityIdOf, seededRandom } from 'lampfield/testing'
 import { expect, test } from 'vitest'
-import { fanOut, type Delta } from '../../../../src/model/buckets.ts'
-import { Registers } from '../../../../src/model/registers.ts'
+import { fanOut, type Delta } from '../../../../src/model/crdt/buckets.ts'
+import { Registers } from '../../../../src/model/crdt/registers.ts'
 import {
   digitsOf,
   versionOf,
   writtenOf,
   type Dot,
   type Version,
-} from '../../../../src/model/version.ts'
+} from '../../../../src/model/crdt/version.ts'
 
 const keys = ['a', 'b', 'c', 'd']
 type Write = readonly [key: string, version: Version]

@@ -11,10 +11,10 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
-import { every, systemClock, type Cancel } from '../environment.ts'
-import { hostOf, reachable } from './address.ts'
-import { isPrivate } from './admission.ts'
-import { isOnNetworkOf, listCards, type Card } from './cards.ts'
+import { every, systemClock, type Cancel } from '../../environment.ts'
+import { hostOf, reachable } from '../address.ts'
+import { isPrivate } from '../admission.ts'
+import { isOnNetworkOf, listCards, type Card } from '../interfaces.ts'
 import { addressesPerPacket, instanceNameOf } from './mdns.ts'
 import { MulticastSocket, type Family } from './multicast-socket.ts'
 

@@ -12,10 +12,10 @@ import type { PeerDiscovery, PeerInfo, Startable } from '@libp2p/interface'
 import { mdns, type MulticastDNSComponents } from '@libp2p/mdns'
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import type { Packet } from 'dns-packet'
-import { reachable } from './address.ts'
-import { isPrivate } from './admission.ts'
-import { isOnLocalNetwork } from './cards.ts'
-import { decorate } from './decorate.ts'
+import { reachable } from '../address.ts'
+import { isPrivate } from '../admission.ts'
+import { isOnLocalNetwork } from '../interfaces.ts'
+import { decorate } from '../workarounds/decorate.ts'
 
 /** The library cannot change its interval, so it must suit 200 nodes: three queries a second. */
 const queryIntervalMs = 60_000

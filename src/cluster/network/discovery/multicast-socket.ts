@@ -1,7 +1,7 @@
 /** A socket for the mDNS group of one IP family, which sends and receives on chosen interfaces. */
 import { createSocket, type Socket } from 'node:dgram'
 import { once } from 'node:events'
-import type { Card } from './cards.ts'
+import type { Card } from '../interfaces.ts'
 
 const mdnsPort = 5353
 const groups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const

@@ -1,11 +1,11 @@
 /** Tells the application and the log what has changed: keys, members and alarms. */
-import type { StateEvent } from '../model/cluster-state.ts'
-import { copyOf } from '../model/value.ts'
-import { alarmsOf } from './inspection/alarms.ts'
-import type { Inspected } from './inspection/inspected.ts'
-import { channelsOf, reasonOf, speakerOf, statusOf } from './inspection/members.ts'
-import { isDescribed, serverOf, type Member } from './membership/member.ts'
-import type { Alarm, MemberStatus, NodeEvents } from './views.ts'
+import type { StateEvent } from '../../model/cluster-state.ts'
+import { copyOf } from '../../model/value.ts'
+import { alarmsOf } from '../inspection/alarms.ts'
+import type { Inspected } from '../inspection/inspected.ts'
+import { channelsOf, reasonOf, speakerOf, statusOf } from '../inspection/members.ts'
+import { isDescribed, serverOf, type Member } from '../membership/member.ts'
+import type { Alarm, MemberStatus, NodeEvents } from '../views.ts'
 
 /** Where the events of a run go. */
 export interface Listeners {

@@ -3,21 +3,21 @@
  * parts that it concerns, and handles the events that they queue. No part calls one above it.
  */
 import { resolve } from 'node:path'
-import type { AnyChannel } from '../model/channel.ts'
-import { derivedEntityId, type EntityId } from '../model/entity-id.ts'
-import type { Cancel } from './environment.ts'
-import { EventQueue } from './event-queue.ts'
-import type { Goodbye } from './feed/messages.ts'
-import type { Member } from './membership/member.ts'
-import { interfaceEntityId } from './network/identity.ts'
-import type { NetworkHandlers } from './network/network.ts'
-import type { Settings } from './options.ts'
+import type { AnyChannel } from '../../model/channel.ts'
+import { derivedEntityId, type EntityId } from '../../model/entity-id.ts'
+import type { Cancel } from '../environment.ts'
+import { EventQueue } from '../event-queue.ts'
+import type { Goodbye } from '../feed/messages.ts'
+import type { Member } from '../membership/member.ts'
+import { interfaceEntityId } from '../network/identity.ts'
+import type { NetworkHandlers } from '../network/network.ts'
+import type { Settings } from '../options.ts'
 import { createParts, type EngineEvent, type Parts } from './parts.ts'
-import type { WriteOptions } from './replication/author.ts'
-import { HandOver } from './replication/sync/hand-over.ts'
+import type { WriteOptions } from '../replication/author.ts'
+import { HandOver } from '../replication/sync/hand-over.ts'
 import { Reporter, type Listeners } from './reporter.ts'
 import { SelfDescription, type Role, type Run } from './self-description.ts'
-import type { NodeStore } from './storage/node-store.ts'
+import type { NodeStore } from '../storage/node-store.ts'
 
 export interface LeaveOptions {
   readonly returnMs: number

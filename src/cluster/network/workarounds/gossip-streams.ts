@@ -9,7 +9,7 @@
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
 import type { Connection, Stream, Topology } from '@libp2p/interface'
 import { decorate } from './decorate.ts'
-import { limits } from './limits.ts'
+import { limits } from '../limits.ts'
 
 type Registrar = GossipSubComponents['registrar']
 

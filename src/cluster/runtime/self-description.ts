@@ -1,21 +1,21 @@
 /** Keeps the description of this node up to date in its feed. */
-import type { EntityId } from '../model/entity-id.ts'
-import { messageOf } from '../model/value.ts'
-import { descriptionKey } from './feed/feed.ts'
-import type { Departures } from './membership/departures.ts'
+import type { EntityId } from '../../model/entity-id.ts'
+import { messageOf } from '../../model/value.ts'
+import { descriptionKey } from '../feed/feed.ts'
+import type { Departures } from '../membership/departures.ts'
 import {
   factsOf,
   type DescribedChannel,
   type Description,
   type Facts,
-} from './membership/description.ts'
-import { describeSite } from './membership/liveness/distance.ts'
-import type { Memberlist } from './membership/memberlist.ts'
-import type { Roster } from './membership/roster.ts'
-import type { Network } from './network/network.ts'
-import type { Settings } from './options.ts'
-import type { Gossip } from './replication/gossip.ts'
-import type { Replica } from './replication/replica.ts'
+} from '../membership/description.ts'
+import { describeSite } from '../membership/liveness/distance.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
+import type { Roster } from '../membership/roster.ts'
+import type { Network } from '../network/network.ts'
+import type { Settings } from '../options.ts'
+import type { Gossip } from '../replication/gossip.ts'
+import type { Replica } from '../replication/replica.ts'
 
 /** What the application has told its node. It outlasts a run. */
 export interface Role {

@@ -2,19 +2,19 @@
  * Decides when a node that starts has joined: when it knows what the others know, or has given them
  * the time that their links need.
  */
-import { every, type Cancel, type Clock } from './environment.ts'
-import type { Diagnosis } from './membership/connectivity/diagnosis.ts'
-import type { Seeds } from './membership/connectivity/seeds.ts'
-import type { FailureDetector } from './membership/liveness/failure-detector.ts'
-import { isLive } from './membership/liveness/health.ts'
-import { wanTimeoutRangeMs } from './membership/liveness/timeouts.ts'
-import type { Member } from './membership/member.ts'
-import type { Memberlist } from './membership/memberlist.ts'
-import { limits } from './network/limits.ts'
-import type { Replica } from './replication/replica.ts'
-import type { SyncClient } from './replication/sync/client.ts'
-import type { SyncScheduler } from './replication/sync/scheduler.ts'
-import type { NodeStore } from './storage/node-store.ts'
+import { every, type Cancel, type Clock } from '../environment.ts'
+import type { Diagnosis } from '../membership/connectivity/diagnosis.ts'
+import type { Seeds } from '../membership/connectivity/seeds.ts'
+import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
+import { isLive } from '../membership/liveness/health.ts'
+import { wanTimeoutRangeMs } from '../membership/liveness/timeouts.ts'
+import type { Member } from '../membership/member.ts'
+import type { Memberlist } from '../membership/memberlist.ts'
+import { limits } from '../network/limits.ts'
+import type { Replica } from '../replication/replica.ts'
+import type { SyncClient } from '../replication/sync/client.ts'
+import type { SyncScheduler } from '../replication/sync/scheduler.ts'
+import type { NodeStore } from '../storage/node-store.ts'
 
 /** A node that starts looks so often whether it has joined. */
 const lookMs = 25

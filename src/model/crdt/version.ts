@@ -1,6 +1,6 @@
 /** One write of a lasting key: a value or a deletion, with all that decides between two of them. */
 import { hash } from 'node:crypto'
-import type { EntityId } from './entity-id.ts'
+import type { EntityId } from '../entity-id.ts'
 
 /** A timer of Node.js runs for less than 25 days. */
 export const ttlMaxMs: number = 24 * 86_400_000
