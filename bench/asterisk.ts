@@ -73,8 +73,9 @@ function shown(
         State !== state ||
         !missing.delete(Device) ||
         missing.size > 0
-      )
+      ) {
         return
+      }
       manager.onEvent = () => {}
       resolve(now())
     }
@@ -86,11 +87,12 @@ export const asterisk: Suite = {
     'Two real Asterisk servers, each with its node, by turns with the same servers that publish to each other',
   async run(bench) {
     // The namespaces of a suite have no route to Debian's mirrors.
-    if (!has('root') || !hasAsterisk(plain.suite))
+    if (!has('root') || !hasAsterisk(plain.suite)) {
       return bench.leaveOut(
         'asterisk',
         'it needs root, and the Debian with Asterisk that "npm run test:asterisk" downloads once',
       )
+    }
     for (const [way, kindOf] of Object.entries(ways)) {
       const ends: (() => void | Promise<void>)[] = []
       try {
@@ -143,8 +145,9 @@ async function measure(bench: Bench, way: string, a: PbxServer, b: PbxServer): P
     const [startedAt, asteriskMs, nodeMs] = [now(), cpuMs('asterisk'), cpuMs('node')]
     for (let sent = 0; sent < 10_000;) {
       const due = Math.min(10_000, now() - startedAt)
-      for (; sent < due; sent += 1)
+      for (; sent < due; sent += 1) {
         set(a, nameOf(sent % 1000), sent % 2000 < 1000 ? 'INUSE' : 'NOT_INUSE')
+      }
       await sleep(5)
     }
     const behindMs = await change(`Custom:last${run}`, 'INUSE')
@@ -162,8 +165,9 @@ async function measure(bench: Bench, way: string, a: PbxServer, b: PbxServer): P
       way,
       percent(cpuMs('asterisk') - asteriskMs),
     )
-    if (way === 'through Lampfield')
+    if (way === 'through Lampfield') {
       bench.add('meanwhile both nodes (% of a core)', way, percent(cpuMs('node') - nodeMs))
+    }
   }
 
   for (const count of [1000, 6000]) {

@@ -64,8 +64,9 @@ export class Cluster {
     )
     const met = meeting.then(() => (haveMet = true))
     for (let pauseMs = 500; !haveMet; pauseMs *= 2) {
-      for (const number of numbers)
+      for (const number of numbers) {
         await this.hosts[number]!.tell({ do: 'set', key: `Node/${number}`, value: 'INUSE' })
+      }
       await Promise.race([met, sleep(pauseMs)])
     }
   }

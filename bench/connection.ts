@@ -34,8 +34,9 @@ async function connectPair(built: Built): Promise<number> {
   const before = process.cpuUsage()
   dialler.usePeers([`127.0.0.1:${port}`])
   const signal = AbortSignal.timeout(meetMaxMs)
-  for (const node of nodes)
+  for (const node of nodes) {
     await node.until(() => node.list('device_state').length === 2, { signal })
+  }
   await sleep(afterMs)
   const { user, system } = process.cpuUsage(before)
 

@@ -82,8 +82,9 @@ async function measure(
   // Simulated time never returns to the event loop, where this process learns that the bench was
   // killed.
   await setImmediate()
-  if (ms === undefined)
+  if (ms === undefined) {
     return bench.leaveOut(`a round of ${row}`, 'the nodes did not converge within 120 s')
+  }
   bench.add('time to converge (ms)', row, ms)
   bench.add('received by each node (kB)', row, (bytes() - before) / nodes.length / 1000)
 }

@@ -103,8 +103,9 @@ export class Daemon {
     const endMs = performance.now() + waitMaxMs
     while (!(await isReached())) {
       if (this.#process.exitCode !== null) throw new Error(`a daemon exited before it had ${goal}`)
-      if (performance.now() > endMs)
+      if (performance.now() > endMs) {
         throw new Error(`a daemon had not ${goal} after ${waitMaxMs / 1000} s`)
+      }
       await sleep(200)
     }
   }

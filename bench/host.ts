@@ -76,8 +76,9 @@ export abstract class Host {
       this.#calls.delete(id)
     })
     child.on('exit', () => {
-      if (this.#process === child)
+      if (this.#process === child) {
         this.#calls.forEach(({ reject }) => reject(new Error('the worker ended')))
+      }
     })
     await new Promise((resolve, reject) => this.#calls.set(0, { resolve, reject }))
   }

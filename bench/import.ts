@@ -58,8 +58,9 @@ async function lampDelaysDuring(
   const events = await reader.request('GET', 'events?types=change&channel=device_state&gatherMs=0')
   const lines = createInterface(events).on('line', (line) => {
     // A stream that falls behind gets a snapshot, which has many devices in a line.
-    for (const [device] of line.matchAll(/Custom:lamp\d+/g))
+    for (const [device] of line.matchAll(/Custom:lamp\d+/g)) {
       waiting.get(device)?.(performance.now())
+    }
   })
 
   async function delayOf(device: string): Promise<number> {

@@ -62,12 +62,13 @@ async function disturbed(
     await event(cluster, line, fill)
     const before = line.bytes.up
     await sleep(10_000)
-    if (row.startsWith('an idle'))
+    if (row.startsWith('an idle')) {
       bench.add(
         'sent by the branch, with all headers (kbit/s)',
         row,
         (8 * (line.bytes.up - before)) / 10_000,
       )
+    }
     for (const value of ['INUSE', 'RINGING', 'INUSE', 'RINGING', 'INUSE']) {
       const seen = cluster.expect('Single', value, [0]).catch(() => Number.POSITIVE_INFINITY)
       const { at } = await cluster.hosts[1]!.tell({ do: 'set', key: 'Single', value })
@@ -88,8 +89,9 @@ async function join(bench: Bench, kbitPerSecond: number): Promise<void> {
     await cluster.hosts[0]!.tell({ do: 'write', changes: keys, keys, first: 0 })
     const startedAt = await cluster.join(1)
     const completeAt = await Promise.race([cluster.count(keys, [1]), sleep(joinMaxMs, undefined)])
-    if (completeAt === undefined)
+    if (completeAt === undefined) {
       return bench.leaveOut(row, `the branch did not join within ${joinMaxMs / 1000} s`)
+    }
     bench.add('join (s)', row, (completeAt - startedAt) / 1000)
     bench.add('join, with all headers (kB)', row, line.bytes.down / 1000)
   })

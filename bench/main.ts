@@ -56,8 +56,9 @@ function obstacleTo({ network, needs = [] }: Suite): string | undefined {
   if (network !== undefined) return undefined
   const works = (program: string, ...args: readonly string[]): boolean =>
     spawnSync(program, args, { env }).status === 0
-  if (!works('unshare', ...unshare, 'ip', 'link', 'add', 'switch', 'type', 'bridge'))
+  if (!works('unshare', ...unshare, 'ip', 'link', 'add', 'switch', 'type', 'bridge')) {
     return 'it needs Linux network namespaces: unshare, ip, and root or user namespaces'
+  }
   const missing = ['openssl', ...needs].filter(
     (command) => !works('sh', '-c', 'command -v "$0"', command),
   )
@@ -152,9 +153,9 @@ async function runSuite(result: Result, builds: ReadonlyMap<string, string>): Pr
             row: report.text + label,
           }
           const line = `step ${current.step} of ${stepCount}, ${name}: ${current.row}`
-          if (process.stderr.isTTY)
+          if (process.stderr.isTTY) {
             process.stderr.write(eraseLine + line.slice(0, process.stderr.columns - 1))
-          else if (rows === undefined) process.stderr.write(`${line}\n`)
+          } else if (rows === undefined) process.stderr.write(`${line}\n`)
         }
       })
       printRow()
@@ -196,7 +197,7 @@ try {
   refuse(`--out is ${JSON.stringify(out)}: ${(error as Error).message}`)
 }
 let running: Result | undefined
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   process.on(signal, () => {
     // npm passes on the signal that the terminal has sent too.
     if (isEnding) return
@@ -204,6 +205,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
     if (running !== undefined) close(running)
     end(130)
   })
+}
 // The reader of a pipe has gone, or the terminal.
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => process.exit(1))
 

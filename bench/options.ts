@@ -95,9 +95,11 @@ function parse() {
 }
 
 function known(given: readonly string[], all: readonly string[]): string[] {
-  for (const name of given)
-    if (!all.includes(name))
+  for (const name of given) {
+    if (!all.includes(name)) {
       refuse(`there is no ${JSON.stringify(name)}: use one of ${all.join(', ')}`)
+    }
+  }
   return [...new Set(given)]
 }
 
@@ -116,8 +118,9 @@ export function readOptions(): Options {
     kind = 'whole number',
   ): number {
     const isNumber = (kind === 'number' ? /^\d*\.?\d+$/ : /^\d+$/).test(text.trim())
-    if (!isNumber || Number(text) < min || Number(text) > max)
+    if (!isNumber || Number(text) < min || Number(text) > max) {
       refuse(`--${option} is ${JSON.stringify(text)}: use a ${kind} from ${min} to ${max}`)
+    }
     return Number(text)
   }
   const one = (
@@ -156,8 +159,9 @@ export function readOptions(): Options {
   const size = (['nodes', 'keys', 'loss', 'partition', 'seed', 'heartbeat'] as const).find(
     (option) => values[option] !== undefined,
   )
-  if (size !== undefined && chosen.every((name) => suites[name]!.rows === undefined))
+  if (size !== undefined && chosen.every((name) => suites[name]!.rows === undefined)) {
     refuse(`the sizes of ${chosen.join(', ')} are fixed: leave out --${size}`)
+  }
   // Without --nodes, the largest cluster of the chosen suites.
   const largest = chosen.includes('convergence')
     ? question.isQuick
@@ -167,23 +171,27 @@ export function readOptions(): Options {
       ? 64
       : 10
   const nodes = Math.max(...(question.nodes ?? [largest]))
-  if (nodes * (question.keys ?? 0) > entriesMax)
+  if (nodes * (question.keys ?? 0) > entriesMax) {
     refuse(
       `${nodes} nodes with ${question.keys} keys each exceed the limit of ${entriesMax} entries: use fewer --nodes or --keys`,
     )
+  }
   if (all && only !== undefined) refuse('--all and --only both choose the suites: leave out one')
-  if (readme && against !== undefined)
+  if (readme && against !== undefined) {
     refuse('--readme writes the figures of this checkout: leave out --against')
-  if (readme && git('status', '--porcelain', 'src', 'package-lock.json') !== '')
+  }
+  if (readme && git('status', '--porcelain', 'src', 'package-lock.json') !== '') {
     refuse('bench/README.md has the figures of one revision: commit the changes in src first')
+  }
   if (
     against !== undefined &&
     !existsSync(`${against}/src`) &&
     git('cat-file', '-e', '--end-of-options', `${against}:src`) === undefined
-  )
+  ) {
     refuse(
       `--against is ${JSON.stringify(against)}: use a git revision, or the directory of another checkout`,
     )
+  }
 
   return {
     suites: chosen,

@@ -17,8 +17,9 @@ function ofOthers(read: (pid: number) => number[]): number[] {
 /** The processor time of all other threads in milliseconds. With a name, of this program only. */
 export function cpuMs(program?: string): number {
   const timesNs = ofOthers((pid) => {
-    if (program !== undefined && readFileSync(`/proc/${pid}/comm`, 'latin1').trim() !== program)
+    if (program !== undefined && readFileSync(`/proc/${pid}/comm`, 'latin1').trim() !== program) {
       return []
+    }
     return readdirSync(`/proc/${pid}/task`).map((task) =>
       Number(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'latin1').split(' ')[0]),
     )

@@ -65,8 +65,9 @@ export const profile: Suite = {
       }
       for (const [index, column] of ['writer (%)', 'reader (%)'].entries()) {
         const answer = await cluster.hosts[index]!.tell({ do: 'profile' })
-        for (const [part, share] of sharesOf(answer.profile!, bench.lampfield))
+        for (const [part, share] of sharesOf(answer.profile!, bench.lampfield)) {
           bench.add(column, part, 100 * share)
+        }
       }
     })
   },

@@ -30,8 +30,9 @@ export const real: Suite = {
   rows: () => Object.values(rows),
   async run(bench) {
     const { count, keys } = sizesOf(bench.question)
-    if (count > nodesMax)
+    if (count > nodesMax) {
       return bench.leaveOut('real', `it runs at most ${nodesMax} nodes: --only cost runs more`)
+    }
     bench.progress(rows.single)
     const hosts = await Promise.all(Array.from({ length: count }, () => LoopbackHost.open()))
     const cluster = new Cluster('Lampfield', bench.lampfield, hosts)

@@ -57,12 +57,13 @@ export const scale: Suite = {
               row,
               ((cpuMs - before[index]!.cpuMs) / ms) * 100,
             )
-            if (count > 1)
+            if (count > 1) {
               bench.add(
                 'idle: sent by a node, with all headers (kbit/s)',
                 row,
                 (8 * (sentBytes - before[index]!.sentBytes)) / ms,
               )
+            }
           }
         }
       } catch (error) {

@@ -85,17 +85,18 @@ async function bursts(bench: Bench, cluster: Cluster, name: string): Promise<voi
         storm(cluster, changes, first),
         sleep(burstMs, undefined),
       ])
-      if (perSecond === undefined)
+      if (perSecond === undefined) {
         return bench.leaveOut(
           `${name}, ${size}`,
           `not all participants showed all changes within ${burstMs / 1000} s`,
         )
+      }
       samples.push({ perSecond, microseconds: (1000 * (cpuMs() - beforeMs)) / changes })
     }
     const warm = samples.slice(-Math.min(measured, samples.length - 1))
-    if (changes < 1000)
+    if (changes < 1000) {
       bench.add(`${size} (ms)`, name, ...warm.map(({ perSecond }) => (1000 * changes) / perSecond))
-    else {
+    } else {
       bench.add(`changes per second, ${size}`, name, ...warm.map(({ perSecond }) => perSecond))
       bench.add(
         'processor time for one of these (µs)',

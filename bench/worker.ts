@@ -187,11 +187,13 @@ async function run(command: Command): Promise<Partial<Answer>> {
       // Each key lives long enough for the others to see it.
       const atOnce = 200
       for (let first = command.first; first < command.first + command.calls; first += atOnce) {
-        for (let number = first; number < first + atOnce; number += 1)
+        for (let number = first; number < first + atOnce; number += 1) {
           publish(`${call}${number}`, 'INUSE')
+        }
         await sleep(11)
-        for (let number = first; number < first + atOnce; number += 1)
+        for (let number = first; number < first + atOnce; number += 1) {
           publish(`${call}${number}`, '')
+        }
       }
       return {}
     }
@@ -252,8 +254,9 @@ async function run(command: Command): Promise<Partial<Answer>> {
   }
 }
 
-if (process.argv.includes('--firewall'))
+if (process.argv.includes('--firewall')) {
   for (const name of ['net.client.socket', 'net.server.socket']) subscribe(name, onSocket)
+}
 process.on('message', ({ id, command }: { id: number; command: Command }) => {
   void run(command).then(
     (answer) => process.send!({ id, answer: { at: now(), ...answer } }),

@@ -31,8 +31,9 @@ const corosyncWith = (messages: 'single' | 'packed'): Product => ({
     writeFileSync(configuration, configure(addresses, key))
     // Where the daemon keeps its lock file, its shared memory and its state. The worker has mounts
     // of its own.
-    for (const place of ['/run', '/dev/shm', '/var/lib/corosync'])
+    for (const place of ['/run', '/dev/shm', '/var/lib/corosync']) {
       execFileSync('mount', ['-t', 'tmpfs', 'none', place])
+    }
     spawn(program, ['-f', '-c', configuration], { stdio: 'ignore' })
     execFileSync('gcc', ['-O2', '-o', client, 'bench/products/cpg-client.c', '-lcpg'])
     const { stdin, stdout } = spawn(client, [messages], { stdio: ['pipe', 'pipe', 'inherit'] })

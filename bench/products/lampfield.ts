@@ -87,8 +87,9 @@ async function joinGroup(
 ): Promise<Publish> {
   const nodes: Node[] = []
   const seenByOne: Seen = (key, value) => {
-    if (key === 'Suspicion' || nodes.every((node) => node.get('device_state', key) === value))
+    if (key === 'Suspicion' || nodes.every((node) => node.get('device_state', key) === value)) {
       seen(key, value)
+    }
   }
   for (let index = 0; index < group.nodes; index += 1) {
     const earlier = number * group.nodes + index

@@ -47,8 +47,9 @@ export const redis: Product = {
       const [key = '', value] = message.split(' ')
       seen(key, value)
     })
-    for (const [key, value] of Object.entries<string>(await client.hGetAll('state')))
+    for (const [key, value] of Object.entries<string>(await client.hGetAll('state'))) {
       seen(key, value)
+    }
     return (key, value) => {
       void client.hSet('state', key, value)
       void client.publish('changes', `${key} ${value}`)

@@ -41,8 +41,9 @@ export const serf: Product = {
       for await (const message of decodeMultiStream(socket)) {
         const { Event, Name = '', Payload, Members = [] } = message as Message
         if (Event === 'user') seen(Name, Buffer.from(Payload ?? []).toString())
-        for (const member of Members)
+        for (const member of Members) {
           seen(`Node/${member.Name}`, Event === 'member-join' ? 'INUSE' : undefined)
+        }
       }
     })()
     return (Name, value) => call('event', { Name, Payload: Buffer.from(value), Coalesce: false })

@@ -255,8 +255,9 @@ export class Bridge {
     for (const link of this.#allLinks) link.stop()
     this.#socket.close()
 
-    if (returns && this.#options.node.status === 'running')
+    if (returns && this.#options.node.status === 'running') {
       await this.#saved.save([...this.#devices.published])
+    }
     await Promise.all(Object.values(this.#journals).map((journal) => journal.close()))
   }
 
@@ -320,18 +321,20 @@ export class Bridge {
   #serve(request: SipRequest): { readonly status: number; readonly headers: SipHeaders } {
     const { method } = request
     if (method === 'MESSAGE') this.#switches.answered(request.body)
-    if (method !== 'PUBLISH')
+    if (method !== 'PUBLISH') {
       return {
         status: /^(MESSAGE|OPTIONS)$/.test(method) ? 200 : 405,
         headers: [['allow', 'PUBLISH, MESSAGE, OPTIONS']],
       }
+    }
 
     const lifetimeS = Number(headerOf(request, 'expires')) || 3600
     this.#watchdog.onPublication(1000 * lifetimeS)
 
     const event = eventPackages.find((name) => name === headerOf(request, 'event'))
-    if (event === undefined)
+    if (event === undefined) {
       return { status: 489, headers: [['allow-events', eventPackages.join(', ')]] }
+    }
 
     const message = request.body === '' ? undefined : parseStateMessage(request.body)
     const link = this.#links[event]

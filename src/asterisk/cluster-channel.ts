@@ -74,8 +74,9 @@ export class ClusterChannel<Name extends keyof BuiltInValues> {
       options.time !== undefined &&
       this.own(key) !== undefined &&
       options.time < (this.timeOf(key) ?? 0)
-    )
+    ) {
       return
+    }
     const work =
       value === undefined
         ? this.#node.unset(this.#name, key)

@@ -109,8 +109,9 @@ export class Devices implements Exchange {
         if (channel !== 'device_state') return
         if (isLatest(key)) this.#steer(key)
         else if (entity === node.entity) this.#ownEntryChanged(key)
-        else if (this.#isTold(key))
+        else if (this.#isTold(key)) {
           this.#tell(entity, key, (value as DeviceState | undefined) ?? none)
+        }
       },
       { signal },
     )
@@ -145,8 +146,9 @@ export class Devices implements Exchange {
     for (
       const endMs = clock.now() + withdrawMaxMs;
       link.publisher.pending > 0 && clock.now() < endMs;
-    )
+    ) {
       await pause(clock, 10)
+    }
   }
 
   stop(): void {
@@ -170,8 +172,9 @@ export class Devices implements Exchange {
   accepted(): void {
     const { node, isLatest } = this.#options
     for (const { entity, key, value, counted } of this.#cluster.entries()) {
-      if (counted && entity !== node.entity && !isLatest(key) && this.#isTold(key))
+      if (counted && entity !== node.entity && !isLatest(key) && this.#isTold(key)) {
         this.#tell(entity, key, value)
+      }
     }
     this.#withdrawOld()
   }
@@ -188,8 +191,9 @@ export class Devices implements Exchange {
     this.#mirror.update(device, { held: state === none ? undefined : state })
     if (!this.#isTaken(device)) return
     if (isLatest(device)) {
-      if (verdict === 'change' && state !== none)
+      if (verdict === 'change' && state !== none) {
         this.#cluster.publish(device, state, { time: timeOf(report, known) })
+      }
     } else if (verdict === 'change' || (verdict === 'repetition' && !this.#isSteered(device))) {
       told.delete(this.#ownName(device))
       this.#publish(device, state)
@@ -206,26 +210,31 @@ export class Devices implements Exchange {
     this.#options.switches.caughtUp()
     // Without any report, the entity ID of Asterisk was not known until now.
     if (devices.size === 0) this.accepted()
-    for (const device of this.#mirror.keys())
+    for (const device of this.#mirror.keys()) {
       this.#mirror.update(
         device,
         devices.has(device) ? { told: [] } : { told: [], held: undefined },
       )
-    for (const device of this.#published.keys())
+    }
+    for (const device of this.#published.keys()) {
       if (!devices.has(device)) this.#publish(device, none)
+    }
     const steered = new Set(this.#mirror.keys().filter(isLatest))
-    for (const [entity, device] of told.names().map(partsOf))
+    for (const [entity, device] of told.names().map(partsOf)) {
       if (entity === node.entity) steered.add(device)
-    for (const { entity, key } of this.#cluster.entries())
+    }
+    for (const { entity, key } of this.#cluster.entries()) {
       if (entity === node.entity || isLatest(key)) steered.add(key)
+    }
     for (const device of steered) this.#steer(device)
   }
 
   /** The states of phones end with their Asterisk. What programs have set stays. */
   lost(): void {
     for (const device of this.#published.keys()) this.#publish(device, none)
-    for (const device of this.#mirror.keys())
+    for (const device of this.#mirror.keys()) {
       if (!this.#isSteered(device)) this.#mirror.update(device, { held: undefined })
+    }
   }
 
   /** Asterisk reports its own states again after a restart, so they are not written to disk. */
@@ -263,8 +272,9 @@ export class Devices implements Exchange {
    */
   #steer(device: string): void {
     const { link, told, isLatest } = this.#options
-    if (link.state !== 'in step' || this.#listening.signal.aborted || !this.#isSteered(device))
+    if (link.state !== 'in step' || this.#listening.signal.aborted || !this.#isSteered(device)) {
       return
+    }
     if (isLatest(device)) return this.#steerSwitch(device)
     if (!this.#isTold(device)) return
     const state = this.#cluster.own(device) ?? none
@@ -272,8 +282,9 @@ export class Devices implements Exchange {
     else if (
       this.#mirror.get(device).held === undefined &&
       this.#mirror.get(device).told.length === 0
-    )
+    ) {
       told.delete(this.#ownName(device))
+    }
     this.#tellOwn(device, state)
   }
 
@@ -290,8 +301,9 @@ export class Devices implements Exchange {
         this.#cluster.own(device) === undefined
       return isFirst ? this.#cluster.publish(device, held as DeviceState, { time: 0 }) : undefined
     }
-    if (state === held && told.length === 0)
+    if (state === held && told.length === 0) {
       this.#mirror.update(device, { time: this.#cluster.timeOf(device) })
+    }
     if (!this.#isTold(device)) return
     this.#options.switches.steer(device, state)
     this.#tellOwn(device, state)
@@ -359,8 +371,9 @@ export class Devices implements Exchange {
     for (const { entity, key, counted } of this.#cluster.entries()) {
       if (counted && !isLatest(key) && this.#isTold(key)) old.delete(`${entity} ${key}`)
     }
-    for (const [entity, device] of [...old].map(partsOf))
+    for (const [entity, device] of [...old].map(partsOf)) {
       if (entity !== node.entity) this.#tell(entity, device, none)
+    }
   }
 
   // Which devices

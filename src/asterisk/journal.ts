@@ -90,9 +90,9 @@ export class Journal {
         const lines = this.#unwritten
         this.#unwritten = []
         this.#lines += lines.length
-        if (this.#lines < 2 * this.#texts.size + spareLines)
+        if (this.#lines < 2 * this.#texts.size + spareLines) {
           await files.append(path, lines.join(''))
-        else {
+        } else {
           this.#lines = this.#texts.size
           await files.replace(path, Array.from(this.#texts, lineOf).join(''))
         }

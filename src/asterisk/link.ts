@@ -114,8 +114,9 @@ export class Link {
 
   /** Asterisk sent a request without a tag: no node has answered this process before. */
   begin(): void {
-    if (this.#state !== 'starting')
+    if (this.#state !== 'starting') {
       this.#hasGap = this.#state === 'catching up' || this.#state === 'refused'
+    }
     this.#enter('starting')
     this.#backlog.clear()
     this.#exchange?.restarted()
@@ -147,10 +148,12 @@ export class Link {
   take(message: StateMessage): void {
     if (this.#state === 'absent') this.catchUp()
     // A mark under another entity ID does not return.
-    if (this.#mark !== undefined && this.#mark.entity !== message.eid)
+    if (this.#mark !== undefined && this.#mark.entity !== message.eid) {
       this.#sendMark(this.#mark.returned)
-    if (message.type === 'refresh')
+    }
+    if (message.type === 'refresh') {
       return this.#state === 'in step' ? this.#exchange?.accepted() : undefined
+    }
     const number = markOf(message)
     if (number !== undefined) return number === this.#markNumber ? this.#endMark(true) : undefined
     const [key, value] = reportOf(message) ?? []
@@ -192,9 +195,9 @@ export class Link {
     const mark = this.#mark
     if (mark === undefined) return
     const now = this.#options.clock.now()
-    if (!answers || mark.reports > quiet.reportsMax)
+    if (!answers || mark.reports > quiet.reportsMax) {
       Object.assign(mark, { quietMs: now, reports: 0 })
-    else if (now - mark.quietMs >= quiet.ms && !this.#questions.isBusy) this.#endMark(false)
+    } else if (now - mark.quietMs >= quiet.ms && !this.#questions.isBusy) this.#endMark(false)
   }
 
   #merge(key: string, value: string): void {
@@ -236,8 +239,9 @@ export class Link {
   }
 
   #finish(): void {
-    for (const [key, { first, value }] of this.#backlog)
+    for (const [key, { first, value }] of this.#backlog) {
       this.#exchange?.reported(key, { value, first, link: this.#state })
+    }
     const keys = new Set(this.#backlog.keys())
     this.#backlog.clear()
     this.#state = 'in step'
@@ -260,8 +264,9 @@ export class Link {
   }
 
   #markNext(): void {
-    if (this.#mark === undefined && this.#unmarked.length > 0 && !this.#questions.isBusy)
+    if (this.#mark === undefined && this.#unmarked.length > 0 && !this.#questions.isBusy) {
       this.#sendMark(this.#unmarked.splice(0))
+    }
   }
 
   #sendMark(returned: readonly (() => void)[]): void {

@@ -94,8 +94,9 @@ export class Mailboxes implements Exchange {
   }
 
   accepted(): void {
-    for (const [mailbox, { toldMs }] of this.#shown)
+    for (const [mailbox, { toldMs }] of this.#shown) {
       if (toldMs !== undefined) this.#shown.delete(mailbox)
+    }
     this.#tellAll()
   }
 
@@ -115,9 +116,9 @@ export class Mailboxes implements Exchange {
     if (mailboxesIn?.test(mailbox) === false) return
     this.#unchanged.delete(mailbox)
     const isUnchanged = report.link === 'in step' && report.value === this.#known(mailbox).held
-    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.own(mailbox) !== undefined)
+    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.own(mailbox) !== undefined) {
       this.#guess(mailbox, report)
-    else this.#take(mailbox, { ...report, isShared: mailboxStorage !== 'separate' })
+    } else this.#take(mailbox, { ...report, isShared: mailboxStorage !== 'separate' })
   }
 
   /**
@@ -159,10 +160,11 @@ export class Mailboxes implements Exchange {
     const isNow = isChange && (waitsHere || report.link === 'in step')
     const isSaid = value === known.held && value === textOf(this.#cluster.get(mailbox))
     if (isNow && !isSaid) this.#cluster.publish(mailbox, counts)
-    else if (isChange && !isNow && known.time !== undefined)
+    else if (isChange && !isNow && known.time !== undefined) {
       this.#cluster.publish(mailbox, counts, { time: timeOf(report, known) })
-    else if (this.#cluster.own(mailbox) === undefined)
+    } else if (this.#cluster.own(mailbox) === undefined) {
       this.#cluster.publish(mailbox, counts, { time: 0 })
+    }
     this.#tell(mailbox)
   }
 
@@ -173,12 +175,13 @@ export class Mailboxes implements Exchange {
   #known(mailbox: string): Known {
     const own = textOf(this.#cluster.own(mailbox))
     const known = this.#mirror.get(mailbox)
-    if (known.held === undefined)
+    if (known.held === undefined) {
       return {
         ...known,
         held: own ?? empty,
         time: own === undefined ? undefined : this.#cluster.timeOf(mailbox),
       }
+    }
     return this.#cluster.isUnset(mailbox) ? { told: [], held: empty } : known
   }
 
@@ -222,8 +225,9 @@ export class Mailboxes implements Exchange {
     // On shared storage that entry is its own last count too.
     const counted =
       settings.mailboxStorage === 'shared' ? (textOf(this.#cluster.get(mailbox)) ?? held) : held
-    if (counted !== undefined)
+    if (counted !== undefined) {
       this.#mirror.update(mailbox, { held: counted, time: this.#cluster.timeOf(mailbox) })
+    }
     if (held === undefined || held === counted) return
     // Its queue can still have the count from before.
     this.#mirror.tell(mailbox, held)

@@ -225,8 +225,9 @@ export class Publication {
    */
   #learns(response: SipResponse): boolean {
     const text = headerOf(response, 'www-authenticate')
-    if (response.status !== 401 || text === undefined || this.#options.credentials === undefined)
+    if (response.status !== 401 || text === undefined || this.#options.credentials === undefined) {
       return false
+    }
     const wasAnswered = this.#challenge?.uses === 1 && !/stale\s*=\s*"?true/i.test(text)
     this.#challenge = wasAnswered ? undefined : { text, uses: 0 }
     return !wasAnswered

@@ -159,8 +159,9 @@ export class SipSocket {
     }
     const message = this.#read(() => parseSip(data))
     if (message === undefined) return
-    if ('method' in message && message.method === 'PUBLISH' && port !== this.peer.port)
+    if ('method' in message && message.method === 'PUBLISH' && port !== this.peer.port) {
       this.peer = { ...peer, port }
+    }
     heard()
     if ('status' in message) {
       this.#isRead()

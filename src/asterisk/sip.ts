@@ -51,8 +51,9 @@ export const headerOf = (
 
 /** Reads one datagram. Throws an `invalid-argument` error that says what is wrong with it. */
 export function parseSip(data: Buffer): SipRequest | SipResponse {
-  if (data.length > messageMaxBytes)
+  if (data.length > messageMaxBytes) {
     throw invalid(`a SIP message has ${data.length} bytes: at most ${messageMaxBytes} are read`)
+  }
   const end = data.indexOf('\r\n\r\n')
   if (end < 0) throw invalid('a SIP message has no empty line after its headers')
   const [first = '', ...lines] = data
@@ -60,9 +61,11 @@ export function parseSip(data: Buffer): SipRequest | SipResponse {
     .replaceAll(/\r\n[ \t]+/g, ' ')
     .split('\r\n')
   const headers = lines.map(parseHeader)
-  for (const name of repeated)
-    if (headerOf({ headers }, name) === undefined)
+  for (const name of repeated) {
+    if (headerOf({ headers }, name) === undefined) {
       throw invalid(`a SIP message has no ${name} header`)
+    }
+  }
   const rest = data.subarray(end + 4)
   const length = headerOf({ headers }, 'content-length') ?? String(rest.length)
   if (!/^\d+$/.test(length) || Number(length) > rest.length) {
@@ -80,8 +83,9 @@ export function parseSip(data: Buffer): SipRequest | SipResponse {
 
 function parseHeader(line: string): readonly [string, string] {
   const colon = line.indexOf(':')
-  if (colon < 1)
+  if (colon < 1) {
     throw invalid(`a SIP message has the header line "${line.slice(0, 40)}" without a name`)
+  }
   const name = line.slice(0, colon).trim().toLowerCase()
   return [shortNames[name] ?? name, line.slice(colon + 1).trim()]
 }
@@ -105,8 +109,9 @@ export function formatResponse(
   const copied = request.headers
     .filter(([name]) => repeated.includes(name))
     .map(([name, value]): readonly [string, string] => {
-      if (name === 'via')
+      if (name === 'via') {
         return [name, value.replace(/;rport(?=;|$)/, `;received=${host};rport=${port}`)]
+      }
       return [
         name,
         name === 'to' && !value.includes(';tag=') ? `${value};tag=${randomUUID()}` : value,
@@ -139,8 +144,9 @@ export function authorize(
     realm === undefined ||
     nonce === undefined ||
     hash === undefined
-  )
+  ) {
     return undefined
+  }
   const digest = (...parts: readonly string[]): string =>
     createHash(hash).update(parts.join(':')).digest('hex')
   const count = uses.toString(16).padStart(8, '0')

@@ -47,8 +47,9 @@ export function parseStateMessage(text: string): StateMessage {
       eid,
     }
   }
-  if (type !== 'devicestate')
+  if (type !== 'devicestate') {
     throw invalid(`Asterisk published the unknown type "${type.slice(0, 40)}"`)
+  }
   const state = textOf(fields, 'state')
   return {
     type,
@@ -106,8 +107,9 @@ export const markMessage = (event: EventPackage, number: number, eid: EntityId):
 
 /** The number of a mark, or undefined for any other message. */
 export function markOf(message: StateMessage): number | undefined {
-  if (message.type === 'mailboxstate')
+  if (message.type === 'mailboxstate') {
     return message.uniqueid === marks.mailbox ? message.old : undefined
+  }
   return message.type === 'devicestate' && message.device.startsWith(marks.device)
     ? Number(message.device.slice(marks.device.length))
     : undefined

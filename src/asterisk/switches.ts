@@ -124,8 +124,9 @@ export class Switches {
   /** Why forwardings are not shared, although the settings ask for it. */
   get obstacle(): string | undefined {
     const { node, settings } = this.#options
-    if (settings.follow?.includes('forwarding') !== true || this.#kinds.includes('forwarding'))
+    if (settings.follow?.includes('forwarding') !== true || this.#kinds.includes('forwarding')) {
       return undefined
+    }
     const need = node.keyed
       ? 'credentials for Asterisk: run'
       : 'a cluster key: make one with "lampfield invite", and then run'
@@ -213,16 +214,18 @@ export class Switches {
     if (this.#question !== undefined) this.#tasks.set(this.#question.key, this.#question.task)
     this.#endQuestion()
     this.#differences.endAll()
-    for (const [key, task] of this.#tasks)
+    for (const [key, task] of this.#tasks) {
       this.#tasks.set(key, { ...task, link: 'catching up', isSurveyed: false })
+    }
     for (const key of [...this.#mirror.keys(), ...this.#cluster.keys()]) this.#compare(key)
     this.#askNext()
   }
 
   #reread(): void {
     if (this.#options.link.state !== 'in step') return
-    for (const number of this.#modes.keys())
+    for (const number of this.#modes.keys()) {
       this.#add(switches.night.key + number, { kind: 'night', number, link: 'in step' })
+    }
     const keys = [...new Set([...this.#mirror.keys(), ...this.#lamps.keys()])]
     const from = this.#swept < keys.length ? this.#swept : 0
     this.#swept = from + sweepKeys
@@ -263,8 +266,9 @@ export class Switches {
     if (wanted === undefined) {
       // No server has set it yet. Any change must count more than this value, whose age is not
       // known.
-      if (this.#isSettled && held && this.#cluster.timeOf(key) === undefined)
+      if (this.#isSettled && held && this.#cluster.timeOf(key) === undefined) {
         this.#cluster.publish(key, held, { time: 0 })
+      }
     } else if (wanted !== held || told.length > 0) this.#compare(key)
     else this.#mirror.update(key, { time: this.#cluster.timeOf(key) })
   }
@@ -276,8 +280,9 @@ export class Switches {
 
   #compare(key: string, { isSurveyed = false } = {}): void {
     const found = this.#switchOf(key)
-    if (found !== undefined && !this.#tasks.has(key))
+    if (found !== undefined && !this.#tasks.has(key)) {
       this.#add(key, { ...found, link: 'catching up', isSurveyed })
+    }
   }
 
   #add(key: string, task: Task): void {
@@ -289,8 +294,13 @@ export class Switches {
 
   #askNext(): void {
     const { link, clock } = this.#options
-    if (this.#question !== undefined || link.state !== 'in step' || this.#listening.signal.aborted)
+    if (
+      this.#question !== undefined ||
+      link.state !== 'in step' ||
+      this.#listening.signal.aborted
+    ) {
       return
+    }
     // A night switch does not wait for all users, whose dialplan can be missing.
     const tasks = [...this.#tasks]
     const next = tasks.find(([, { kind }]) => kind === 'night') ?? tasks[0]
@@ -311,8 +321,9 @@ export class Switches {
     this.#question = question
     question.cancel.push(clock.after(retryMs, () => this.#retry(question)))
     if (question.writes) this.#mirror.tell(key, value)
-    if (task.kind === 'night')
+    if (task.kind === 'night') {
       return this.#send(question, task.number, this.#modes.get(task.number)!)
+    }
     // The cluster itself steers a lamp whose newest entry counts.
     const mayCorrect =
       this.#options.settings.mode === 'bridge' &&
@@ -344,15 +355,16 @@ export class Switches {
     const remedy = 'run "lampfield asterisk setup"'
     if (
       this.#options.settings.devicesLocal?.test(switches.night.lamp + question.task.number) === true
-    )
+    ) {
       this.#differs(
         question,
         `Calls on this server do not follow the day/night switch of all servers, ${question.key}: ${remedy}.`,
       )
-    else
+    } else {
       this.#warnOnce(
         `calls on this server do not follow the day/night switch of all servers. If it has FreePBX, ${remedy}`,
       )
+    }
   }
 
   /** The dialplan sent a message. */
@@ -363,11 +375,12 @@ export class Switches {
     const { key, task } = question
     const value = body.slice(question.id.length + 1).trim()
     // The question is asked again after a pause.
-    if (question.writes && value === this.#mirror.get(key).held)
+    if (question.writes && value === this.#mirror.get(key).held) {
       return this.#differs(
         question,
         `Asterisk does not write ${key}, so it differs from the other servers: see its log.`,
       )
+    }
     this.#endQuestion()
     this.#options.problems.set('dialplan', undefined)
     if (isSwitchValue(value)) {
@@ -378,11 +391,12 @@ export class Switches {
       // The lamp can have announced the change while the message was on its way.
       const link = this.#tasks.get(key)?.link === 'in step' ? 'in step' : task.link
       this.#take(key, { value, first: value, link, notBeforeMs })
-    } else
+    } else {
       this.#differs(
         question,
         `${key} stays on this server, because its value has other characters than digits, letters, +, * and #.`,
       )
+    }
     this.#askNext()
   }
 
@@ -421,8 +435,11 @@ export class Switches {
         if (isSaved) this.#mirror.update(key, { unsaved: undefined })
       })
     }
-    if (judge(report, report.link === 'in step' ? { ...known, held: before } : known) === 'change')
+    if (
+      judge(report, report.link === 'in step' ? { ...known, held: before } : known) === 'change'
+    ) {
       this.#cluster.publish(key, value, { time: timeOf(report, known) })
+    }
     this.#clusterChanged(key)
   }
 

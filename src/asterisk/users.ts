@@ -32,8 +32,9 @@ export function followUsers(
   log: Log,
 ): void {
   const owners = new Map<string, string[]>()
-  for (const [number, devices] of users)
+  for (const [number, devices] of users) {
     for (const device of devices) owners.set(device, [...(owners.get(device) ?? []), number])
+  }
   /** The devices of Asterisk for the pauses of each agent. */
   const pauses = new Map<string, Set<string>>()
 

@@ -109,8 +109,9 @@ export const commands: readonly Command[] = [
     examples: ['completion bash > /etc/bash_completion.d/lampfield'],
     async run({ args: [shell = ''], terminal }) {
       const script = completionScripts[shell]
-      if (script === undefined)
+      if (script === undefined) {
         throw invalid(`"${shell}" is unknown: use ${Object.keys(completionScripts).join(', ')}`)
+      }
       terminal.stdout.write(`${script}\n`)
     },
   },
@@ -152,16 +153,18 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
       terminal,
       // Only commands that ask the node need its directory.
       get client() {
-        if (options['node'] !== undefined)
+        if (options['node'] !== undefined) {
           return new ControlClient('', parseRemoteNode(options['node'], options['tokenFile']))
+        }
         const { dataDir } = configuration.settings.general
         if (dataDir) return new ControlClient(dataDir)
         throw faultsError(configuration)
       },
     }
     const isLocal = !queries.includes(command) && !/^(console|complete) /.test(command.usage)
-    if (isLocal && options['node'] !== undefined)
+    if (isLocal && options['node'] !== undefined) {
       throw invalid(`"${command.usage}" works on this machine only: leave out --node`)
+    }
     isWell = (await command.run(call)) !== false
   })
   try {
@@ -179,8 +182,9 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
     if (
       error instanceof LampfieldError &&
       (error.code === 'invalid-argument' || error.code === 'file-invalid')
-    )
+    ) {
       return 2
+    }
     await delayRestart()
     return 1
   }
@@ -212,11 +216,12 @@ function createParser(
       .summary(help.replace(/\.( .*)?$/, ''))
       .description(help)
     for (const [flag, text] of Object.entries(options)) parsed.option(flag, text)
-    if (examples.length > 0)
+    if (examples.length > 0) {
       parsed.addHelpText(
         'after',
         `\nExamples:\n${examples.map((example) => `  lampfield ${example}`).join('\n')}`,
       )
+    }
     parsed.action(() => execute(command, parsed))
     if (parent !== program) parent.description(parent.commands.map((one) => one.name()).join(', '))
   }

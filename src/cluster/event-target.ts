@@ -62,8 +62,9 @@ export class TypedEventTarget<Events extends object> {
     if (
       signal?.aborted === true ||
       known.some((other) => other.listener === listener && other.channel === channel)
-    )
+    ) {
       return
+    }
     const removed = new AbortController()
     const registration = { listener, once, channel, removed }
     this.#registrations.set(name, [...known, registration])
@@ -82,8 +83,9 @@ export class TypedEventTarget<Events extends object> {
   protected emit<Name extends keyof Events & string>(name: Name, detail: Events[Name]): void {
     for (const registration of this.#registrations.get(name) ?? []) {
       const { listener, once, channel } = registration
-      if (channel !== undefined && (detail as { readonly channel?: string }).channel !== channel)
+      if (channel !== undefined && (detail as { readonly channel?: string }).channel !== channel) {
         continue
+      }
       if (once) this.#remove(name, (other) => other === registration)
       try {
         listener({ type: name, detail })
@@ -97,8 +99,9 @@ export class TypedEventTarget<Events extends object> {
 
   #remove(name: keyof Events, isMeant: (registration: Registration) => boolean): void {
     const registrations = this.#registrations.get(name) ?? []
-    for (const registration of registrations)
+    for (const registration of registrations) {
       if (isMeant(registration)) registration.removed.abort()
+    }
     const kept = registrations.filter((registration) => !registration.removed.signal.aborted)
     this.#registrations.set(name, kept)
   }

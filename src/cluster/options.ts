@@ -193,18 +193,23 @@ export function readOptions(given: NodeOptions): Settings {
   } = options
   for (const [option, value] of Object.entries({ cluster, name })) {
     const fault = nameFault(value, 64)
-    if (fault !== undefined)
+    if (fault !== undefined) {
       throw invalid(`the option ${option} is ${JSON.stringify(value)}: ${fault}`)
+    }
   }
-  if (!(heartbeatMs >= 100 && heartbeatMs <= 60_000))
+  if (!(heartbeatMs >= 100 && heartbeatMs <= 60_000)) {
     throw invalid(`heartbeatMs is ${heartbeatMs}: use 100 to 60000`)
-  if (!(Number.isInteger(entriesMax) && entriesMax > 0))
+  }
+  if (!(Number.isInteger(entriesMax) && entriesMax > 0)) {
     throw invalid(`entriesMax is ${entriesMax}: use a whole number above 0`)
-  if (![undefined, 'everyone', 'known'].includes(options.admit))
+  }
+  if (![undefined, 'everyone', 'known'].includes(options.admit)) {
     throw invalid(`admit is ${options.admit}: use everyone or known`)
+  }
   const clusterKeys = [clusterKey].flat().map(readClusterKey)
-  if (clusterKeys.length > keysMax)
+  if (clusterKeys.length > keysMax) {
     throw invalid(`there are ${clusterKeys.length} cluster keys: use at most ${keysMax}`)
+  }
   return {
     clock: systemClock,
     identity: createIdentity,
@@ -223,8 +228,9 @@ export function readOptions(given: NodeOptions): Settings {
 }
 
 function readClusterKey(key: Uint8Array | string): Uint8Array {
-  if (typeof key !== 'string' && key.length !== 32)
+  if (typeof key !== 'string' && key.length !== 32) {
     throw invalid(`a cluster key has 32 bytes, and this one has ${key.length}`)
+  }
   if (typeof key !== 'string') return key
   // A file or a variable can end with a line feed.
   const digits = key.trim()
@@ -251,10 +257,11 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
 
     const isOwnPersistent = typeof reference !== 'string' && channel.persistent !== undefined
     const hasStore = dataDirectory !== undefined || storage !== undefined
-    if (isOwnPersistent && !hasStore)
+    if (isOwnPersistent && !hasStore) {
       process.emitWarning(
         `the channel ${channel.name} is persistent, but nothing is kept: give createNode a dataDirectory`,
       )
+    }
     open.set(channel.name, {
       channel,
       publish,
@@ -262,8 +269,9 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
       rule: channel.rule ?? demandReducer(channel, '').name,
     })
   }
-  if (open.size > channelsMax)
+  if (open.size > channelsMax) {
     throw invalid(`there are ${open.size} channels: use at most ${channelsMax}`)
+  }
   return open
 }
 

@@ -29,15 +29,17 @@ export function readTokens(options: HttpOptions): Tokens {
   if (options.tokenFile !== undefined) tokens.set('write', readTokenFile(options.tokenFile))
   if (options.readTokenFile !== undefined) tokens.set('read', readTokenFile(options.readTokenFile))
 
-  if (tokens.size === 0 && !loopbackPattern.test(options.host))
+  if (tokens.size === 0 && !loopbackPattern.test(options.host)) {
     throw invalid(
       `everyone who reaches ${options.host} could change states over HTTP: give a token with --http-token-file, or serve on 127.0.0.1`,
     )
-  if (tokens.has('read') && tokens.get('read') === tokens.get('write'))
+  }
+  if (tokens.has('read') && tokens.get('read') === tokens.get('write')) {
     throw new LampfieldError(
       'file-invalid',
       `the read-only token in ${options.readTokenFile} is also the token that can write: generate another one`,
     )
+  }
   return tokens
 }
 
@@ -47,27 +49,31 @@ export function authorise(request: IncomingMessage, tokens: Tokens): Access | Pr
 
   // A page whose name was made to point to this machine (DNS rebinding) has that name in `Host`.
   const hostName = (headers.host ?? '').replace(/:\d+$/, '')
-  if (tokens.size === 0 && !loopbackPattern.test(hostName))
+  if (tokens.size === 0 && !loopbackPattern.test(hostName)) {
     return problem(
       'forbidden',
       'without a token, only localhost and 127.0.0.1 are served: set http_token_file to use another name',
     )
-  if (isCrossOrigin(headers))
+  }
+  if (isCrossOrigin(headers)) {
     return problem(
       'forbidden',
       'requests from pages of other origins are refused: a proxy must pass on the header Host',
     )
+  }
   if (tokens.size === 0) return 'write'
 
   // Process supervisors and load balancers have no token.
   const isHealthCheck = /^\/(healthz|readyz)(\?|$)/.test(url)
   const access = isHealthCheck ? 'read' : accessOf(headers, tokens)
-  if (access === undefined)
+  if (access === undefined) {
     return problem('unauthorized', 'give the token as a bearer or as the password')
+  }
 
   const isRead = method === 'GET' || method === 'HEAD'
-  if (access === 'read' && !isRead)
+  if (access === 'read' && !isRead) {
     return problem('forbidden', 'this token is read-only: use the one in http_token_file')
+  }
   return access
 }
 
@@ -93,8 +99,9 @@ function accessOf({ authorization = '' }: IncomingHttpHeaders, tokens: Tokens): 
         .replace(/^[^:]*:/, '')
     : credentials
 
-  for (const [access, token] of tokens)
+  for (const [access, token] of tokens) {
     if (timingSafeEqual(digest(given), digest(token))) return access
+  }
   return undefined
 }
 

@@ -133,8 +133,9 @@ export async function createApp(sources: Sources, log: Log): Promise<App> {
   app.setErrorHandler<FastifyError>((error, request, reply) => {
     const { method, url } = request
     const found = problemOf(error)
-    if (found.code === 'internal')
+    if (found.code === 'internal') {
       log.error(`${method} ${url} failed: ${error.message}`, { stack: error.stack })
+    }
     reply.code(found.status)
     return isFromDialplan(request) ? reply.send() : reply.type(problemType).send(found)
   })
@@ -202,8 +203,9 @@ function describedInput(schema: FastifySchema, method: string): FastifySchema {
 function problemOf(error: FastifyError | LampfieldError): Problem {
   if (error instanceof LampfieldError) return problem(error.code, error.message)
   const { statusCode = 500, validation, message } = error
-  if (statusCode >= 500)
+  if (statusCode >= 500) {
     return problem('internal', 'the node failed to answer: its log has the reason')
+  }
   const allowed = validation?.[0]?.params['allowedValues'] as readonly string[] | undefined
   const detail = allowed === undefined ? message : `${message}: ${allowed.join(', ')}`
   return problem(statusCode === 404 ? 'not-found' : 'invalid-argument', detail, statusCode)

@@ -87,8 +87,9 @@ function unescapeBytes(escaped: string): Buffer {
 
 /** Fastify leaves the escapes in a parameter that is not UTF-8, so `Zo%EB` would be stored. */
 function refuseUndecodedQuery(url: string): void {
-  if (!isUtf8(unescapeBytes(url)))
+  if (!isUtf8(unescapeBytes(url))) {
     throw invalid('the query is not UTF-8: encode it as UTF-8, and write a percent sign as %25')
+  }
 }
 
 /** Only the source shows that a fraction has more digits than a number can hold. */

@@ -173,8 +173,9 @@ function refuse(request: IncomingMessage, response: ServerResponse, refusal: Pro
 
   response.setHeader('connection', 'close')
   if (isFromDialplan(request)) response.writeHead(refusal.status).end()
-  else
+  else {
     response.writeHead(refusal.status, { 'content-type': problemType }).end(JSON.stringify(refusal))
+  }
 }
 
 const pathOf = ({ url = '' }: IncomingMessage): string => url.replace(/\?.*/, '')

@@ -92,8 +92,9 @@ function readLimited(path: string): Uint8Array {
   const descriptor = openSync(path, 'r')
   let length = 0
   try {
-    for (let count = 1; count > 0 && length < bytes.length; length += count)
+    for (let count = 1; count > 0 && length < bytes.length; length += count) {
       count = readSync(descriptor, bytes.subarray(length))
+    }
   } finally {
     closeSync(descriptor)
   }
@@ -101,14 +102,16 @@ function readLimited(path: string): Uint8Array {
 }
 
 function within({ megabytes, lines }: typeof limits, read: Uint8Array): Uint8Array {
-  if (read.length > megabytes * 1e6)
+  if (read.length > megabytes * 1e6) {
     throw new Error(`it has more than ${megabytes} MB: see whether the path is right`)
+  }
   const countOf = (end: number): number =>
     read.reduce((count, byte) => count + Number(byte === end), 0)
-  if (Math.max(countOf(0x0a), countOf(0x0d)) > lines)
+  if (Math.max(countOf(0x0a), countOf(0x0d)) > lines) {
     throw new Error(
       `it has more than ${lines.toLocaleString('en')} lines: see whether the path is right`,
     )
+  }
   return read
 }
 
@@ -149,8 +152,9 @@ function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
   const decoded = decoder.decode(bytes, { stream: true }) + decoder.decode()
   const text = decoded.replaceAll(/\r\n?/g, '\n')
   const wrong = text.split('\n').findIndex((line) => line.includes('\ufffd'))
-  if (wrong >= 0)
+  if (wrong >= 0) {
     throw new Error(`line ${wrong + 1} is not ${decoder.encoding}: name another encoding`)
+  }
 
   const overridesUtf8 = decoder.encoding !== 'utf-8' && isUtf8(bytes) && !isAscii(bytes)
   return { text, legacyLines: new Set(), overridesUtf8 }

@@ -54,8 +54,9 @@ export function checkedOptions<Options extends object>(
   kinds: Kinds<Options>,
 ): Options {
   demand(`the argument of ${call} with its options`, options, anObject)
-  for (const name of Object.keys(options))
+  for (const name of Object.keys(options)) {
     if (!Object.hasOwn(kinds, name)) warnOnce(unknownOption(call, name, Object.keys(kinds)))
+  }
   const checked: Partial<Options> = {}
   for (const name in kinds) {
     const given: unknown = options[name]
@@ -86,12 +87,14 @@ function typeOf(value: unknown): string {
     value === undefined ||
     value === null ||
     (typeof value === 'number' && !Number.isFinite(value))
-  )
+  ) {
     return String(value)
-  if (Array.isArray(value))
+  }
+  if (Array.isArray(value)) {
     return value.length === 0
       ? 'an empty array'
       : `an array with ${[...new Set(value.map(itemOf))].join(' and ')}`
+  }
   return itemOf(value)
 }
 
@@ -128,8 +131,9 @@ function editDistance(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, index) => index)
   for (let i = 0; i < a.length; i += 1) {
     const next = [i + 1]
-    for (let j = 0; j < b.length; j += 1)
+    for (let j = 0; j < b.length; j += 1) {
       next.push(Math.min(next[j]! + 1, row[j + 1]! + 1, row[j]! + Number(a[i] !== b[j])))
+    }
     row = next
   }
   return row[b.length]!

@@ -175,8 +175,9 @@ export function defineChannel(definition: ChannelDefinition<unknown>): Channel<u
       'use up to 32 lower-case letters, digits and underscores, and begin with a letter, as in rate_limit'
     throw invalid(`"${name.slice(0, 40)}" is not a channel name: ${rule}`)
   }
-  if (name === 'device_state' || name === 'mwi')
+  if (name === 'device_state' || name === 'mwi') {
     throw invalid(`${name} is a built-in channel: use another name`)
+  }
   demand(`the option value of the channel ${name}`, value, definitionKinds.value)
   if (checked.lasting === true && typeof reducer === 'object' && !('compare' in reducer)) {
     warnOnce(

@@ -40,7 +40,8 @@ export function mailboxFault(name: string): string | undefined {
 export function parseMailbox(written: string): string {
   const text = written.replaceAll('\u200b', '').trim()
   const fault = mailboxFault(text)
-  if (fault !== undefined)
+  if (fault !== undefined) {
     throw invalid(`"${text.slice(0, 40)}" is not a mailbox such as 100@default: ${fault}`)
+  }
   return text.includes('@') ? text : `${text}@default`
 }

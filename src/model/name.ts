@@ -9,8 +9,9 @@ export function nameFault(name: unknown, maxBytes: number = nameMaxBytes): strin
   if (typeof name !== 'string' || name === '') return 'a name must not be empty'
   // Nearly all names are plain ASCII.
   if (name.length <= maxBytes && /^[ -~]+$/.test(name)) return undefined
-  if (name.length > maxBytes || Buffer.byteLength(name) > maxBytes)
+  if (name.length > maxBytes || Buffer.byteLength(name) > maxBytes) {
     return `a name has at most ${maxBytes} bytes`
+  }
   // Control characters and line separators could forge lines in a listing or a log.
   if (/[\p{Cc}\u2028\u2029]/u.test(name)) return 'a name must not contain control characters'
   return name.isWellFormed() ? undefined : 'a name must be well-formed Unicode'

@@ -64,8 +64,9 @@ export const deviceStateReducer: Reducer<DeviceState> = {
     const result = combineDeviceStates(states)
     if (entries.length === 1) return 'Only one server reports it.'
     if (states.size === 1) return `All ${entries.length} servers that report it say ${result}.`
-    if (states.has(result))
+    if (states.has(result)) {
       return `${result} has the highest precedence of ${[...states].join(', ')}.`
+    }
     return 'One server reports RINGING and another one reports that the device is in use: this gives RINGINUSE.'
   },
 }

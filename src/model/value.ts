@@ -15,24 +15,28 @@ export function publishable(channel: AnyChannel, value: unknown): unknown {
     typeof value === 'string' &&
     6 * value.length + 2 <= valueMaxLength &&
     refusalOf(channel, value) === undefined
-  )
+  ) {
     return value
+  }
   const fault = jsonFault(value, [])
-  if (fault !== undefined)
+  if (fault !== undefined) {
     throw invalid(
       `a value of ${channel.name} must be JSON, but value${fault.path.slice(0, 100)} is ${fault.what}`,
     )
+  }
   const text = JSON.stringify(value)
   // Other nodes apply the check to what arrives there.
   const copy = typeof value === 'object' ? (JSON.parse(text) as unknown) : value
   const refusal = refusalOf(channel, copy)
-  if (refusal !== undefined)
+  if (refusal !== undefined) {
     throw invalid(`${text.slice(0, 80)} is not a value of ${channel.name}: ${refusal}`)
-  if (text.length > valueMaxLength)
+  }
+  if (text.length > valueMaxLength) {
     throw new LampfieldError(
       'limit-reached',
       `a value has at most ${valueMaxLength} characters as JSON, and this one has ${text.length}`,
     )
+  }
   return copy
 }
 
@@ -88,8 +92,9 @@ interface JsonFault {
 
 /** Plain data that cannot be changed. */
 export function frozen<Value>(value: Value): Value {
-  if (typeof value === 'object' && value !== null)
+  if (typeof value === 'object' && value !== null) {
     for (const field of Object.values(Object.freeze(value))) frozen(field)
+  }
   return value
 }
 
@@ -103,13 +108,15 @@ function jsonFault(value: unknown, parents: unknown[]): JsonFault | undefined {
     typeof value === 'string' ||
     typeof value === 'boolean' ||
     Number.isFinite(value)
-  )
+  ) {
     return undefined
-  if (typeof value !== 'object')
+  }
+  if (typeof value !== 'object') {
     return {
       path: '',
       what: { bigint: 'a BigInt', function: 'a function' }[typeof value as string] ?? String(value),
     }
+  }
   if (parents.includes(value)) return { path: '', what: 'an object that contains itself' }
   if (parents.length > valueMaxLength / 2) return { path: '', what: 'nested too deeply' }
   const isData = Array.isArray(value) || (isObject(value) && !('toJSON' in value))
@@ -119,8 +126,9 @@ function jsonFault(value: unknown, parents: unknown[]): JsonFault | undefined {
     // JSON leaves out a field that is undefined, which is the same for its readers.
     const fault =
       field === undefined && !Array.isArray(value) ? undefined : jsonFault(field, parents)
-    if (fault !== undefined)
+    if (fault !== undefined) {
       return { ...fault, path: (Array.isArray(value) ? `[${name}]` : `.${name}`) + fault.path }
+    }
   }
   parents.pop()
   return undefined

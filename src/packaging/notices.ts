@@ -72,8 +72,9 @@ function copyrightOf({ name, author }: Manifest): string {
 function standardTermsOf({ name, license }: Manifest): string {
   const offered = license.split(' OR ')
   const [, terms] = Object.entries(standardTerms).find(([id]) => offered.includes(id)) ?? []
-  if (terms === undefined)
+  if (terms === undefined) {
     throw new Error(`${name} has no text of its licence ${license}: add it to standardTerms`)
+  }
   return terms
 }
 

@@ -91,8 +91,12 @@ export class VirtualClock implements Clock {
     let index = 0
     for (;;) {
       let child = 2 * index + 1
-      if (child + 1 < this.#tasks.length && isBefore(this.#tasks[child + 1]!, this.#tasks[child]!))
+      if (
+        child + 1 < this.#tasks.length &&
+        isBefore(this.#tasks[child + 1]!, this.#tasks[child]!)
+      ) {
         child += 1
+      }
       if (child >= this.#tasks.length || isBefore(last, this.#tasks[child]!)) break
       this.#tasks[index] = this.#tasks[child]!
       index = child

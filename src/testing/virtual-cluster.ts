@@ -86,8 +86,9 @@ export class VirtualCluster {
    */
   async waitFor(condition: () => boolean, limitMs = 10_000): Promise<void> {
     const tookMs = await this.until(condition, limitMs)
-    if (tookMs === undefined)
+    if (tookMs === undefined) {
       assert.fail(`this did not hold within ${limitMs} ms of virtual time: ${String(condition)}`)
+    }
   }
 
   /**

@@ -102,20 +102,23 @@ export class VirtualLan {
     const groupOf = (name: string): number => groups.findIndex((group) => group.includes(name))
     const names = [...this.#hosts.keys()]
     const unknown = groups.flat().filter((name) => !this.#hosts.has(name))
-    if (unknown.length > 0)
+    if (unknown.length > 0) {
       throw invalid(
         `there is no server ${unknown.map(String).join(', ')}: the servers are ${names.join(', ')}`,
       )
-    for (const a of names)
+    }
+    for (const a of names) {
       for (const b of names) if (a < b && groupOf(a) !== groupOf(b)) this.cut(a, b)
+    }
   }
 
   /** Ends all partitions. */
   heal(): void {
     this.changedAt = this.clock.now()
     this.#cuts.clear()
-    for (const { network } of this.#hosts.values())
+    for (const { network } of this.#hosts.values()) {
       if (network !== undefined) this.announce(network)
+    }
   }
 
   isCut(a: string, b: string): boolean {

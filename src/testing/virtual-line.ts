@@ -113,8 +113,9 @@ export class Pipe {
   ) {}
 
   send(bytes: number, arrive: () => void): void {
-    for (let left = bytes; left > packet.payloadBytes; left -= packet.payloadBytes)
+    for (let left = bytes; left > packet.payloadBytes; left -= packet.payloadBytes) {
       this.#packets.push({ bytes: packet.payloadBytes, arrive() {} })
+    }
     this.#packets.push({ bytes: bytes % packet.payloadBytes, arrive })
     this.#transmit()
   }

@@ -35,8 +35,9 @@ departed_mailboxes = keep
     code,
     findings.map(({ severity, source }) => `${severity} ${source.replace(conf, '')}`),
   ]).toEqual([0, ['warning :3', 'warning :4', 'warning :5', 'warning :11', 'warning :13']])
-  for (const { sentence } of findings)
+  for (const { sentence } of findings) {
     expect(sentence).toMatch(/has had no effect since version 0\.2.*remove the line$/)
+  }
 })
 
 /** All files below a directory with their content. */
@@ -264,7 +265,7 @@ test.for([
     await expect
       .poll(async () => (await node.check()).members)
       .toMatchObject([{ verdict: 'agrees' }])
-    for (const each of [node, absent])
+    for (const each of [node, absent]) {
       expect(keysOf(each)).toEqual([
         'Custom:door',
         'Custom:job',
@@ -273,6 +274,7 @@ test.for([
         'desk/2',
         ...visitors,
       ])
+    }
   },
 )
 

@@ -105,8 +105,9 @@ class OwnNetwork implements Network {
     return [`/memory/${this.peer}`]
   }
   publish(data: Uint8Array): void {
-    for (const peer of this.connected)
+    for (const peer of this.connected) {
       this.clock.after(1, () => OwnNetwork.all.get(peer)?.handlers?.onMessage(data, this.peer))
+    }
   }
   async *request(peer: string, data: Uint8Array): AsyncIterable<Uint8Array> {
     yield* OwnNetwork.all.get(peer)!.handlers!.onRequest(this.peer, data)
@@ -129,8 +130,9 @@ class OwnNetwork implements Network {
   disconnect(peer: string): void {
     const other = OwnNetwork.all.get(peer)
     if (this.connected.delete(peer)) this.handlers?.onDisconnect(peer, '/memory')
-    if (other?.connected.delete(this.peer) === true)
+    if (other?.connected.delete(this.peer) === true) {
       other.handlers?.onDisconnect(this.peer, '/memory')
+    }
   }
   async isRefused(address: string): Promise<boolean> {
     return ![...OwnNetwork.all.values()].some((other) => other.addresses().includes(address))

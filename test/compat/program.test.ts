@@ -99,12 +99,13 @@ test('each setting of the file is known, and listings name it', async () => {
   for (const [index, line] of readFileSync(conf, 'utf8').trim().split('\n').entries()) {
     const [key = '', value] = line.split(' = ')
     if (value === undefined) section = line === '[general]' ? '' : `${line.slice(1, -1)}.`
-    else
+    else {
       expect(views, line).toContainEqual({
         name: section + key,
         value: expect.any(String),
         source: `${conf}:${index + 1}`,
       })
+    }
   }
   expect(await cli(['config', 'check', conf, '--json'])).toMatchObject({ code: 0, out: '[]\n' })
 })
@@ -165,8 +166,9 @@ demo --help
 watch --help
 unset PJSIP/alice
 mwi unset 100@default`
-  for (const line of lines.split('\n'))
+  for (const line of lines.split('\n')) {
     expect(await lampfield(line), line).toMatchObject({ code: 0, err: '' })
+  }
   // They find something to complain about: no other server, and an Asterisk that does not answer.
   for (const line of ['check --others 1 --json', 'asterisk status --json']) {
     await until(async () => (await lampfield(line)).code === 1)
@@ -176,8 +178,9 @@ mwi unset 100@default`
     code: 2,
     err: expect.stringMatching(/^lampfield: \/nowhere: the configuration file cannot be read/),
   }
-  for (const flag of ['--yes', '--undo'])
+  for (const flag of ['--yes', '--undo']) {
     expect(await lampfield(`asterisk setup ${flag} --config /nowhere`)).toMatchObject(unreadable)
+  }
   const watch = [
     'watch',
     'Custom:*',
@@ -205,8 +208,9 @@ core show help`
     code: 0,
     out: expect.not.stringContaining('No such command'),
   })
-  for (const line of ofAsterisk.split('\n'))
+  for (const line of ofAsterisk.split('\n')) {
     expect(await cli(['-rx', line, '--data-dir', dataDirectory]), line).toMatchObject({ code: 0 })
+  }
 })
 
 const [string, number, boolean, list] = [
@@ -359,8 +363,9 @@ test('an event stream takes each parameter, and tells each kind of event', async
   const { body } = await http(`/api/v1/events?${query}`)
   await lampfield('set Custom:event INUSE')
   let read = ''
-  for await (const part of body!)
+  for await (const part of body!) {
     if (/event: change[^]*\n\n/.test((read += Buffer.from(part).toString()))) break
+  }
   const dataOf = (type: string): unknown =>
     JSON.parse(new RegExp(`event: ${type}\\ndata: (.*)`).exec(read)?.[1] ?? 'null')
   const at = { timestamp: string, ...keyOf('Custom:event') }
@@ -388,8 +393,9 @@ test('each metric keeps its name', async () => {
     'hook_failures hook_changes_dropped asterisk_problems asterisk_received asterisk_published asterisk_malformed asterisk_refused ' +
     'event_streams http_refused members member_complete member_entries member_round_trip_seconds'
   const metrics = await (await http('/metrics')).text()
-  for (const name of names.split(' '))
+  for (const name of names.split(' ')) {
     expect(metrics).toMatch(new RegExp(`^# TYPE lampfield_${name} `, 'm'))
+  }
   expect(metrics).toMatch(
     /^lampfield_info\{name="pbx7",entity="02:00:00:00:00:07",cluster="office",version=".+"/m,
   )
@@ -398,8 +404,9 @@ test('each metric keeps its name', async () => {
     'process_cpu_seconds_total',
     'process_resident_memory_bytes',
     'nodejs_eventloop_lag_seconds',
-  ])
+  ]) {
     expect(metrics).toMatch(new RegExp(`^${name} `, 'm'))
+  }
   const stats = (await (await http('/api/v1/stats')).json()) as object
   expect(Object.keys(stats)).toEqual(expect.arrayContaining(names.split(' ').slice(2, -4)))
 })

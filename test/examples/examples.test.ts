@@ -35,8 +35,9 @@ test('load of workers: a sum and a maximum, without workers that have ended', as
 test('a reducer of your own: the majority counts', async () => {
   assertReducerLaws(majority, (random) => (random() < 0.5 ? 'up' : 'down'), { seed: 1 })
   const { nodes, eventually } = await startCluster(services)
-  for (const [index, node] of nodes.entries())
+  for (const [index, node] of nodes.entries()) {
     await node.set(services, 'dns', index === 0 ? 'down' : 'up')
+  }
   await eventually(() => nodes[0].get(services, 'dns')?.up === 2)
   expect(nodes[0].get(services, 'dns')).toEqual({ state: 'up', up: 2, down: 1 })
   expect(nodes[0].explain(services, 'dns').rule).toBe('2 servers report up and 1 report down.')

@@ -55,8 +55,9 @@ async function buildForNode(
     utimesSync(unfinished, startedAt, startedAt)
     renameSync(unfinished, path)
   }
-  for (const file of earlier)
+  for (const file of earlier) {
     if (!outputFiles.some(({ path }) => path === file)) rmSync(file, { force: true })
+  }
   return outfile
 }
 

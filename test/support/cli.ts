@@ -60,8 +60,9 @@ export async function startNode(
     stdio: ['ignore', output === undefined ? 'pipe' : openSync(output, 'w'), 'pipe'],
   })
   let log = ''
-  for (const stream of [child.stdout, child.stderr])
+  for (const stream of [child.stdout, child.stderr]) {
     stream?.setEncoding('utf8').on('data', (part: string) => (log += part))
+  }
   const exit = once(child, 'exit')
   await until(async () => {
     if (child.exitCode !== null) throw new Error('the node ended')

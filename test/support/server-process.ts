@@ -78,8 +78,9 @@ async function perform({ id, source, args, isCondition }: Task): Promise<void> {
       ...args: readonly unknown[]
     ) => unknown
     let result = await task(inside, ...args)
-    for (; isCondition && result !== true; result = await task(inside, ...args))
+    for (; isCondition && result !== true; result = await task(inside, ...args)) {
       await setTimeout(20)
+    }
     process.send!({ id, result })
   } catch (error) {
     process.send!({ id, error: String(error) })

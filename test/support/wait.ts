@@ -10,8 +10,9 @@ export async function until(
 ): Promise<void> {
   const endMs = performance.now() + limitMs
   for (let startMs = performance.now(); !(await condition()); startMs = performance.now()) {
-    if (performance.now() > endMs)
+    if (performance.now() > endMs) {
       throw new Error(`this did not come true within ${limitMs / 1000} s: ${String(condition)}`)
+    }
     await pass(Math.min(500, 10 + 2 * (performance.now() - startMs)))
   }
 }
@@ -19,7 +20,8 @@ export async function until(
 /** Checks that the condition holds all the time. */
 export async function during(ms: number, condition: () => boolean): Promise<void> {
   for (const endMs = performance.now() + ms; performance.now() < endMs; await pass(10)) {
-    if (!condition())
+    if (!condition()) {
       throw new Error(`this did not stay true for ${ms / 1000} s: ${String(condition)}`)
+    }
   }
 }

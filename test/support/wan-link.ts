@@ -45,8 +45,9 @@ const inHost = (host: string, ...command: string[]): void =>
 export function addRouter(hosts: readonly string[]): string {
   const router = hosts.at(-1)!
   inHost(router, 'sh', '-c', 'echo 1 > /proc/sys/net/ipv4/ip_forward')
-  for (const host of hosts.slice(0, -1))
+  for (const host of hosts.slice(0, -1)) {
     ip(`-n ${host} route add default via 10.77.0.${hosts.length}`)
+  }
   return router
 }
 
@@ -131,8 +132,9 @@ export class Line {
         if (this.isOut || packet.length > mtu || busyUntil > now + bufferMs) continue
         this.bytes[way] += packet.length
         busyUntil = Math.max(busyUntil, now) + (8 * packet.length) / kbitPerSecond
-        if (queue.push({ packet, at: busyUntil + (roundTripMs + this.delayMs) / 2 }) === 1)
+        if (queue.push({ packet, at: busyUntil + (roundTripMs + this.delayMs) / 2 }) === 1) {
           deliver()
+        }
       }
     })
   }

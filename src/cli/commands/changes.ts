@@ -86,8 +86,9 @@ export const changeCommands: readonly Command[] = [
         { pattern, channel, types: ['change'] },
         onConnection,
       )) {
-        if (event.type === 'change')
+        if (event.type === 'change') {
           stdout.write(`${json === undefined ? eventText(event, stdout) : JSON.stringify(event)}\n`)
+        }
         if (event.type === 'reset') stderr.write('changes may be missing here\n')
       }
     },
@@ -101,8 +102,9 @@ export const changeCommands: readonly Command[] = [
 async function channelOf(name: string, client: ControlClient): Promise<string> {
   const isMailbox = /^[^:/]+@[^:/]+$/.test(name)
   // Nodes before 0.4 have no texts.
-  if (!isMailbox && (await client.value(name).catch(() => undefined)) === undefined)
+  if (!isMailbox && (await client.value(name).catch(() => undefined)) === undefined) {
     return 'device_state'
+  }
   const { entries } = await client.explain('device_state', name)
   return entries.length > 0 ? 'device_state' : isMailbox ? 'mwi' : 'shared_db'
 }

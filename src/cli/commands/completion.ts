@@ -51,8 +51,9 @@ async function valuesOf(
 ): Promise<readonly string[]> {
   if (expected === '<state>') return deviceStates
   if (expected === '<mailbox>') return (await client.mailboxes()).map(({ name }) => name)
-  if (expected === '<device>' || expected === '[pattern]')
+  if (expected === '<device>' || expected === '[pattern]') {
     return (await client.deviceStates()).map(({ name }) => name)
+  }
   return expected === undefined || /^[<[]/.test(expected) ? [] : [expected]
 }
 

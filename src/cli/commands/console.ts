@@ -174,8 +174,9 @@ const commands: readonly ConsoleCommand[] = [
     usage: 'devstate change <device> <state>',
     help: 'Change a custom device state',
     async run(client, [device = '', state = '']) {
-      if (!isCustom(device))
+      if (!isCustom(device)) {
         throw invalid("The devstate command can only be used to set 'Custom:' device state!")
+      }
       await client.setDeviceState(device, parseDeviceState(state))
       return [`Changing ${device.slice('Custom:'.length)} to ${state.toUpperCase()}`]
     },
@@ -207,8 +208,9 @@ const commands: readonly ConsoleCommand[] = [
     usage: 'database del <family> <key>',
     help: 'Remove a shared value',
     async run(client, args) {
-      if (!(await client.deleteValue(args.join('/'))))
+      if (!(await client.deleteValue(args.join('/')))) {
         throw invalid('Database entry does not exist.')
+      }
       return ['Database entry removed.']
     },
   },
@@ -268,8 +270,9 @@ export class Console {
     try {
       const required = command.usage.split('<').length - 1
       const optional = command.usage.split('[').length - 1
-      if (args.length < required || args.length > required + optional)
+      if (args.length < required || args.length > required + optional) {
         throw invalid(`Usage: ${command.usage}`)
+      }
       stdout.write(`${(await command.run(this.client, args)).join('\n')}\n`)
       return 0
     } catch (error) {
@@ -299,10 +302,11 @@ export class Console {
     })
     // Ctrl-C also ends a command that waits, such as "watch".
     lines.on('SIGINT', () => process.exit())
-    if (isTerminal)
+    if (isTerminal) {
       stdout.write(
         `Connected to Lampfield ${version} currently running on ${name} (pid = ${pid})\n`,
       )
+    }
     let code = 0
     if (isTerminal) lines.prompt()
     for await (const line of lines) {

@@ -67,8 +67,9 @@ export const deviceCommands: readonly Command[] = [
       await client.setDeviceState(device, parseDeviceState(state), ttlOf(options))
 
       const hasProvider = /[:/]/.test(device)
-      if (!hasProvider)
+      if (!hasProvider) {
         warn(terminal, `no hint of Asterisk can show ${device}: did you mean Custom:${device}?`)
+      }
     },
   },
   {
@@ -80,9 +81,9 @@ export const deviceCommands: readonly Command[] = [
       const { setBy } = await client
         .explain('device_state', device)
         .catch(() => ({ setBy: undefined }))
-      if (!(await client.unsetDeviceState(device)))
+      if (!(await client.unsetDeviceState(device))) {
         terminal.stderr.write(`this server does not report ${device}\n`)
-      else if (setBy !== undefined) terminal.stdout.write(`deleted ${device} on all servers\n`)
+      } else if (setBy !== undefined) terminal.stdout.write(`deleted ${device} on all servers\n`)
     },
   },
   query({

@@ -8,8 +8,9 @@ const unitMs = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 /** Reads `90s`, `30m`, `2d`, or several parts such as `1h30m`. */
 export function durationMs(duration: string): number {
   const text = duration.trim().toLowerCase()
-  if (!/^(\d{1,5} ?[smhd] *){1,4}$/.test(text))
+  if (!/^(\d{1,5} ?[smhd] *){1,4}$/.test(text)) {
     throw invalid(`"${duration}" is not a duration such as 30m or 1h`)
+  }
   const parts = [...text.matchAll(/(\d+) ?(\w)/g)]
   return parts.reduce(
     (sum, [, number, unit]) => sum + Number(number) * unitMs[unit as keyof typeof unitMs],

@@ -41,10 +41,11 @@ export const installationCommands: readonly Command[] = [
     examples: ['keygen /etc/lampfield/cluster.key'],
     async run({ args: [file = ''], terminal }) {
       // Its nodes could not connect any more.
-      if (existsSync(file))
+      if (existsSync(file)) {
         throw new CommandError(
           `${file} exists, and a key is never overwritten: give another name, or move the file away`,
         )
+      }
       try {
         mkdirSync(dirname(resolve(file)), { recursive: true })
         writeFileSync(file, newClusterKey(), { flag: 'wx', mode: 0o600 })

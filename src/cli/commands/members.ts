@@ -75,8 +75,9 @@ export const memberCommands: readonly Command[] = [
 
       const after = new Set(await mailboxes())
       const deleted = before.filter((name) => !after.has(name))
-      if (deleted.length > 0)
+      if (deleted.length > 0) {
         terminal.stdout.write(`deleted its mailboxes on all servers: ${deleted.join(', ')}\n`)
+      }
       return true
     },
   },

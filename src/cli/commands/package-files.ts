@@ -13,15 +13,16 @@ const dropInFile = '/etc/systemd/system/lampfield.service.d/old-systemd.conf'
 export function writePackageFiles(isFirstInstallation: boolean): void {
   const draft = new Draft()
   // People and "lampfield asterisk setup" change the configuration, so no upgrade touches it.
-  if (isFirstInstallation && draft.read(systemConfFile) === undefined)
+  if (isFirstInstallation && draft.read(systemConfFile) === undefined) {
     draft.write(systemConfFile, draft.read(sampleFile), `copy ${sampleFile}`)
-  if (losesNotifications())
+  }
+  if (losesNotifications()) {
     draft.write(
       dropInFile,
       '[Service]\nType=simple\nWatchdogSec=0\n',
       'set Type=simple and WatchdogSec=0',
     )
-  else draft.write(dropInFile, undefined, 'delete it')
+  } else draft.write(dropInFile, undefined, 'delete it')
   const { obstacles } = draft
   if (obstacles.length > 0) throw new LampfieldError('file-invalid', obstacles.join('\n'))
   draft.apply()

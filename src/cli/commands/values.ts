@@ -47,8 +47,9 @@ export const valueCommands: readonly Command[] = [
     help: 'Deletes a shared value on all servers.',
     examples: ['db del desk 104'],
     async run({ client, args, terminal }) {
-      if (!(await client.deleteValue(args.join('/'))))
+      if (!(await client.deleteValue(args.join('/')))) {
         terminal.stderr.write(`there is no key ${args.join('/')}\n`)
+      }
     },
   },
   {
@@ -103,8 +104,9 @@ async function importValues({
 }: Call): Promise<void> {
   const { stdout, stderr } = terminal
   const replaces = options['replace'] !== undefined
-  if (replaces && family === undefined)
+  if (replaces && family === undefined) {
     throw invalid('--replace needs a family, as in "lampfield db import --replace FILE cidname"')
+  }
 
   const values = await readImportFile(
     path,

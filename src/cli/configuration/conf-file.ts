@@ -44,7 +44,7 @@ export function readConf(file: string, text: string, faults: Finding[]): ConfEnt
     const [, name] = /^\[([^\]]+)\]\s*(?:#.*)?$/.exec(line) ?? []
     const [, key, written = ''] = /^([^=[#][^=]*?)\s*=>?\s*(.*)$/.exec(line) ?? []
     if (name !== undefined) section = name.trim().toLowerCase()
-    else if (key !== undefined && section !== undefined)
+    else if (key !== undefined && section !== undefined) {
       entries.push({
         section,
         key: key.toLowerCase().replaceAll('-', '_'),
@@ -52,8 +52,9 @@ export function readConf(file: string, text: string, faults: Finding[]): ConfEnt
         written,
         source,
       })
-    else if (line !== '' && (!line.startsWith('#') || directive.test(line)))
+    } else if (line !== '' && (!line.startsWith('#') || directive.test(line))) {
       faults.push({ source, sentence: faultOf(line) })
+    }
   }
   return entries
 }
@@ -66,10 +67,12 @@ function valueOf(written: string): string {
 
 function faultOf(line: string): string {
   const shown = `"${line.slice(0, 60)}"`
-  if (directive.test(line))
+  if (directive.test(line)) {
     return 'Lampfield does not read #include and #exec: write everything into this file'
-  if (line.startsWith('['))
+  }
+  if (line.startsWith('[')) {
     return `${shown} is not a section: write [name] alone on its line, without a template`
+  }
   if (line.includes('=')) return `${shown} belongs to no section: write [general] above it`
   return `${shown} is not a setting: write "name = value", or ";" in front of a comment`
 }

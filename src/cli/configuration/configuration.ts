@@ -121,8 +121,9 @@ function givenFor(
   env: NodeJS.ProcessEnv,
   entries: readonly ConfEntry[],
 ): readonly Given[] {
-  if (section === 'general' && flags[name] !== undefined)
+  if (section === 'general' && flags[name] !== undefined) {
     return [flags[name]].flat().map((value) => ({ text: String(value), source: flag }))
+  }
   // Files with variables, as containers read them, keep quotation marks.
   if (env[variable]) return [{ text: unquoted(env[variable]), source: variable }]
   const written = entries.filter((entry) => entry.section === section && entry.key === key)
@@ -145,33 +146,35 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
   const entries: ConfEntry[] = []
   for (const entry of readConf(file, text, faults)) {
     const { section, key, value, written, source } = entry
-    if (legacyLines.has(Number(source.slice(file.length + 1))))
+    if (legacyLines.has(Number(source.slice(file.length + 1)))) {
       warnings.push({
         source,
         sentence: `this line is not UTF-8. It was read as "${value}": save the file in UTF-8`,
       })
-    if (section === 'general' && key === 'cluster' && value !== written)
+    }
+    if (section === 'general' && key === 'cluster' && value !== written) {
       warnings.push({
         source,
         sentence: `the cluster is ${value}. Lampfield 0.2 took the whole text ${written} for the name: write only the name`,
       })
+    }
     if (value === '' && written !== '') {
       warnings.push({ source, sentence: `${key} has no value here, so this line has no effect` })
       continue
     }
     const known = rows.filter((row) => row.section === section).map((row) => row.key)
-    if (key === 'publish_event' || key === 'subscribe_event')
+    if (key === 'publish_event' || key === 'subscribe_event') {
       entries.push({ ...entry, section: 'general' })
-    else if (section === 'hints' && key === 'exten') readDialplan(entry, entries, faults)
+    } else if (section === 'hints' && key === 'exten') readDialplan(entry, entries, faults)
     else if (known.includes(key)) entries.push(entry)
-    else if (section === 'general' && key === 'peers' && !isListOfPeerIds(value))
+    else if (section === 'general' && key === 'peers' && !isListOfPeerIds(value)) {
       warnings.push({
         source,
         sentence: `peers is not a setting, so this line has no effect: write peer = ${value}`,
       })
-    else if (removed[`${section}.${key}`] !== undefined)
+    } else if (removed[`${section}.${key}`] !== undefined) {
       warnings.push({ source, sentence: removed[`${section}.${key}`]! })
-    else if (key !== 'type' || value.toLowerCase() !== 'event_channel') {
+    } else if (key !== 'type' || value.toLowerCase() !== 'event_channel') {
       const [wrong, right] =
         known.length > 0
           ? [key, known]
@@ -183,10 +186,12 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
   const [publish, subscribe] = ['publish_event', 'subscribe_event'].map((key) =>
     entries.find((entry) => entry.key === key),
   )
-  if (publish !== undefined && subscribe === undefined)
+  if (publish !== undefined && subscribe === undefined) {
     entries.push({ ...publish, key: 'subscribe_event', value: 'none' })
-  if (subscribe !== undefined && publish === undefined)
+  }
+  if (subscribe !== undefined && publish === undefined) {
     entries.push({ ...subscribe, key: 'publish_event', value: 'none' })
+  }
   // Asterisk's modules shared two more events, which nodes do not need.
   return entries.filter(({ value }) => !/^(ping|cluster_discovery)$/i.test(value))
 }
@@ -200,12 +205,13 @@ function readDialplan(entry: ConfEntry, entries: ConfEntry[], faults: Finding[])
   const [, extension = '', devices = ''] = /^([^,]+),\s*hint\s*,(.+)$/i.exec(entry.value) ?? []
   const isPlain = devices !== '' && !extension.startsWith('_') && !devices.includes('${')
   if (isPlain) entries.push({ ...entry, key: 'hint', value: `${extension},${devices}` })
-  else
+  else {
     faults.push({
       source: entry.source,
       sentence:
         'only hints of single extensions can stand here, such as exten => 1234,hint,PJSIP/alice',
     })
+  }
 }
 
 function readFile(file: string, faults: Finding[]): TextFile {
@@ -224,8 +230,9 @@ function checkTogether(
   faults: Finding[],
 ): void {
   const check = (isWrong: boolean, id: string, sentence: string): void => {
-    if (isWrong)
+    if (isWrong) {
       faults.push({ source: views.find(({ name }) => name === id)?.source ?? '', sentence })
+    }
   }
   const isPublic = general.http !== undefined && !/^(127\.|::1$)/.test(general.http.host)
   check(

@@ -326,8 +326,9 @@ function one<Value>(
     help,
     isList: false,
     read(given, faults) {
-      for (const { source } of given.slice(1))
+      for (const { source } of given.slice(1)) {
         faults.push({ source, sentence: 'this is set a second time: keep one line' })
+      }
       // Incomplete settings are never used.
       return readEach(given.slice(0, 1), read, faults)[0] as Value
     },
@@ -386,8 +387,9 @@ function unless<Value>(none: string, read: Reader<Value>): Reader<Value | undefi
 function word<Word extends string>(...allowed: readonly Word[]): Reader<Word> {
   return (text) => {
     const found = allowed.find((one) => one === text.toLowerCase())
-    if (found === undefined)
+    if (found === undefined) {
       throw invalid(`"${text}" is not possible here: use ${allowed.join(', ')}`)
+    }
     return found
   }
 }
@@ -420,8 +422,9 @@ function shortName(text: string): string {
 
 function pattern(text: string): string {
   const fault = nameFault(text)
-  if (fault !== undefined)
+  if (fault !== undefined) {
     throw invalid(`"${text.slice(0, 64)}" is not a pattern such as Custom:night*: ${fault}`)
+  }
   return text
 }
 
@@ -436,8 +439,9 @@ function namedHint(text: string): readonly [extension: string, hint: Hint] {
   const [, extension, context = '@default', devices = ''] =
     /^([^\s@,]+)(@[^\s@,]+)?\s*,(.+)$/.exec(plain) ?? []
   const hint = parseHint(devices)
-  if (extension !== undefined && hint.devices.length + hint.presence.length > 0)
+  if (extension !== undefined && hint.devices.length + hint.presence.length > 0) {
     return [extension + context, hint]
+  }
   throw invalid(
     `"${text.slice(0, 80)}" is not a hint such as 1234@default, PJSIP/alice&Custom:door`,
   )
@@ -511,13 +515,15 @@ function regex(text: string): RegExp {
 /** An address of this machine for HTTP or SIP. A port alone means loopback. */
 function address(text: string): Address {
   const written = /^\d{1,5}$/.test(text) ? `127.0.0.1:${text}` : text
-  if (!/:\d{1,5}$|^\//.test(written))
+  if (!/:\d{1,5}$|^\//.test(written)) {
     throw invalid(
       `"${text.slice(0, 60)}" is not an address: write an IP address and a port, such as 127.0.0.1:8090`,
     )
+  }
   const [, kind, host = '', , port] = parseAddress(written).split('/')
-  if (kind?.startsWith('ip') !== true && host !== 'localhost')
+  if (kind?.startsWith('ip') !== true && host !== 'localhost') {
     throw invalid(`"${text}" has a name: write an IP address, such as 127.0.0.1:8090`)
+  }
   return { host: host === 'localhost' ? '127.0.0.1' : host, port: Number(port) }
 }
 

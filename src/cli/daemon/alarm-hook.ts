@@ -58,8 +58,9 @@ export class AlarmHook {
       const { kind, phase, server, sentence } = notice
       const args = [kind, phase, server, sentence]
 
-      if (program !== undefined)
+      if (program !== undefined) {
         await this.#runner.run({ program, args, cause: `the alarm ${kind}`, timeLimitS })
+      }
       this.#queue.shift()
     }
   }

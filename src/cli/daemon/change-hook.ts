@@ -123,8 +123,9 @@ export class ChangeHook {
     const states = new Map<string, string>()
     for (const { channel, subscribe } of this.#node.channels()) {
       if (!subscribe || !eventNames.some((name) => name === channel)) continue
-      for (const [key, value] of this.#node.snapshot(channel))
+      for (const [key, value] of this.#node.snapshot(channel)) {
         states.set(`${channel} ${key}`, argument(value))
+      }
     }
     return states
   }
@@ -136,9 +137,9 @@ export class ChangeHook {
     if (!isWanted) return
 
     const earlier = this.#waiting.get(id)
-    if (earlier === undefined && this.#waiting.size >= waitingMax)
+    if (earlier === undefined && this.#waiting.size >= waitingMax) {
       this.#runner.counts.hook_changes_dropped += 1
-    else this.#waiting.set(id, { ...change, before: (earlier ?? change).before })
+    } else this.#waiting.set(id, { ...change, before: (earlier ?? change).before })
     this.#runWaiting()
   }
 

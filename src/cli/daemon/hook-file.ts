@@ -17,13 +17,15 @@ export function hookFault(file: string): string | undefined {
     // A program can be executable without being readable.
     return undefined
   }
-  if (/^(\xef\xbb\xbf|\xff\xfe)#/.test(line))
+  if (/^(\xef\xbb\xbf|\xff\xfe)#/.test(line)) {
     return 'it begins with a byte-order mark: save it as UTF-8 without one'
+  }
   const [, interpreter] = /^#![ \t]*(\S+)/.exec(line) ?? []
   if (interpreter === undefined) return undefined
   // Perl accepts a carriage return after its options.
-  if (line.endsWith('\r') && !/perl\s+-/.test(line))
+  if (line.endsWith('\r') && !/perl\s+-/.test(line)) {
     return 'it has Windows line ends (CRLF): save it with LF, or run dos2unix on it'
+  }
   const name = Buffer.from(interpreter, 'latin1').toString()
   return existsSync(name)
     ? undefined

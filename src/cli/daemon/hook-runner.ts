@@ -59,8 +59,9 @@ export class HookRunner {
   /** Lets the running hooks finish until the deadline, and kills the others. */
   async stop(deadline: AbortSignal): Promise<void> {
     await settledOrAborted(this.#running.values(), deadline)
-    for (const kill of this.#running.keys())
+    for (const kill of this.#running.keys()) {
       kill.abort(new Error('the stop of the node cut it off'))
+    }
     await Promise.all(this.#running.values())
   }
 

@@ -80,12 +80,14 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
   try {
     await service.start(stopping.signal)
     keepHeapSmall()
-    if (terminal.stdout.isTTY === true)
+    if (terminal.stdout.isTTY === true) {
       for (const sentence of nextSteps(configuration, flags, terminal.env)) logger.info(sentence)
+    }
     if (!stopping.signal.aborted) await once(stopping.signal, 'abort')
   } catch (error) {
-    if (!stopping.signal.aborted)
+    if (!stopping.signal.aborted) {
       throw explained(explainOwnership(error, configuration.settings.general.dataDir))
+    }
   } finally {
     // systemd sends SIGUSR2 for a restart.
     await service.stop(stopping.signal.reason === 'SIGUSR2')
@@ -182,8 +184,9 @@ class Service {
     void this.#changeHook.catchUp()
 
     // The page takes the processor for a while. So the others get the states of this node first.
-    if (this.#restart.end())
+    if (this.#restart.end()) {
       await node.until(isConnected, { signal: AbortSignal.timeout(meetMaxMs) }).catch(() => {})
+    }
     const { ControlServer } = await import('../../control/server.ts')
     const control = new ControlServer(node, {
       dataDirectory: this.#settings.general.dataDir,
@@ -210,10 +213,11 @@ class Service {
     })
     log.info(`this node listens on ${this.#ports().join(', ')}`)
     if (control.url !== undefined) log.info(`the page is at ${control.url}`)
-    if (!node.keyed)
+    if (!node.keyed) {
       log.warn(
         `cluster "${node.cluster}" is open: everyone on the network can join and write. Make a key with "lampfield invite"`,
       )
+    }
     notifySystemd('READY=1')
     const beatMs = watchdogMs()
     if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1'), beatMs).unref()

@@ -53,8 +53,9 @@ export class DemoCluster {
     process.once('exit', () => this.remove())
     // SIGHUP: the terminal was closed. It can come twice, and without a handler the second one
     // would end the process at once.
-    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
       process.on(signal, () => process.exit(130))
+    }
 
     writeFileSync(join(this.#directory, 'key'), newClusterKey(), { mode: 0o600 })
   }

@@ -30,8 +30,9 @@ export async function simulatePhones({ client }: DemoServer, first: number): Pro
 
     try {
       // As Asterisk does, it reports all phones, so that a restarted node learns them again.
-      for (const { device, phase } of phones)
+      for (const { device, phase } of phones) {
         await client.setDeviceState(device, cycle[phase % cycle.length] ?? 'NOT_INUSE')
+      }
     } catch {
       // The server was killed, or still starts.
     }

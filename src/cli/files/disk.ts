@@ -106,14 +106,15 @@ export function perform(change: FileChange, steps: Step[]): void {
     const next = hidden(name, 'new')
     try {
       if (before === undefined) {
-        if (model === undefined || secret !== undefined)
+        if (model === undefined || secret !== undefined) {
           create(next, after, secret ?? { uid: -1, gid: -1, mode: 0o644 })
-        else withOpen(model, 0, (like) => create(next, after, like))
+        } else withOpen(model, 0, (like) => create(next, after, like))
       } else {
         withOpen(name, O_NOFOLLOW, (old) => {
           // The plan can also have read another file, through a link that is gone now.
-          if (readFileSync(old, 'latin1') !== before)
+          if (readFileSync(old, 'latin1') !== before) {
             throw new Error(`${file} has changed meanwhile`)
+          }
           create(next, after, secret ?? old)
         })
         keep(name, hidden(name, 'old'))
@@ -125,9 +126,9 @@ export function perform(change: FileChange, steps: Step[]): void {
   })
   // A file that is deleted no longer shows who owns it.
   const later = (act: (name: string) => void) => (): void => inDirectory(path, [], act)
-  if (before === undefined)
+  if (before === undefined) {
     steps.push({ undo: later((name) => rmSync(name, { force: true })), commit: () => {} })
-  else {
+  } else {
     steps.push({
       undo: later((name) => renameSync(hidden(name, 'old'), name)),
       commit: later((name) =>
@@ -165,8 +166,9 @@ function locate({ file, after, namedBy }: Pick<FileChange, 'file' | 'after' | 'n
     if (link?.isSymbolicLink() !== true || (rest.length === 0 && after === undefined)) continue
     const target = readlinkSync(path)
     const again = look(path)
-    if (again?.ino !== link.ino || again.ctimeNs !== link.ctimeNs)
+    if (again?.ino !== link.ino || again.ctimeNs !== link.ctimeNs) {
       throw new Error(`${path} has changed meanwhile`)
+    }
     if (owners.push(Number(link.uid)) > linksMax) throw new Error('its links form a loop')
     rest.unshift(...target.split('/'))
     path = target.startsWith('/') ? '/' : dirname(path)
@@ -188,15 +190,17 @@ function inDirectory(
 ): void {
   withOpen(dirname(path), O_DIRECTORY, (directory) => {
     const held = hasProc ? `/proc/self/fd/${directory}` : dirname(path)
-    if (hasProc && readlinkSync(held) !== dirname(path))
+    if (hasProc && readlinkSync(held) !== dirname(path)) {
       throw new Error(`${dirname(path)} has changed meanwhile`)
+    }
     const name = join(held, basename(path))
     const owners = [fstatSync(directory).uid, lstatSync(name, { throwIfNoEntry: false })?.uid]
     const user = users.find((each) => !owners.includes(each))
-    if (user !== undefined)
+    if (user !== undefined) {
       throw new Error(
         `a link or an #include of the user with ID ${user} leads to ${path}, which that user does not own`,
       )
+    }
     try {
       act(name, directory)
     } catch (error) {

@@ -66,8 +66,9 @@ export class Draft {
   read(file: string): Content {
     const change = this.#changes.get(file)
     if (change !== undefined) return change.after
-    if (!this.#found.has(file))
+    if (!this.#found.has(file)) {
       this.#found.set(file, isFile(file) ? readFileSync(file, 'latin1') : undefined)
+    }
     return this.#found.get(file)
   }
 
@@ -104,8 +105,9 @@ export class Draft {
     if (
       isSame &&
       (earlier !== undefined || options.secret === undefined || !lacksRights(file, options.secret))
-    )
+    ) {
       return
+    }
     const reasons = new Set([
       ...(earlier?.reasons ?? []),
       isSame ? 'keep other users from reading it' : reason,

@@ -84,8 +84,9 @@ export function csvRows(
   { delimiter, fields }: Header,
 ): (Row | Fault)[] {
   const twice = fields.find((field, at) => field !== undefined && fields.indexOf(field) < at)
-  if (twice !== undefined)
+  if (twice !== undefined) {
     return [{ line: firstLine, fault: `there are two columns for ${twice}: rename or remove one` }]
+  }
 
   const rows: (Row | Fault)[] = []
   let line = firstLine

@@ -37,8 +37,9 @@ export async function readImportFile(
   if (refusing.length > 0) throw refusal(...faultLines(name, refusing))
 
   if (lacksFamily) throw refusal(`${name} has no value of the family ${family}`)
-  if (values.length > importLimits.values)
+  if (values.length > importLimits.values) {
     throw refusal(`${name} has more than ${counted(importLimits.values, 'value')}: divide the file`)
+  }
   if (Buffer.byteLength(JSON.stringify({ values })) > importLimits.requestBytes) {
     const limit = `${importLimits.requestBytes / 1e6} MB`
     throw refusal(`the values of ${name} take more than ${limit} as JSON: divide the file`)

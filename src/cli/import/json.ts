@@ -9,8 +9,9 @@ export function jsonRows(text: string, firstLine: number): (Row | Fault)[] {
   for (const [part, object, other] of text.matchAll(
     /[\s,[\]]+|(\{[^{}"]*(?:"[^"\\\n]*(?:\\.[^"\\\n]*){0,2000}"[^{}"]*){0,100}\})|([^])/gy,
   )) {
-    if (other !== undefined)
+    if (other !== undefined) {
       return [...rows, { line, fault: `the JSON is wrong or cut off from here on: ${expected}` }]
+    }
     if (object !== undefined) {
       try {
         const properties = JSON.parse(object) as object

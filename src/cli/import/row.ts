@@ -38,10 +38,12 @@ export function rowOf(
   const value = cell('value')
   const expires = cell('expires') ?? ''
 
-  if (key === undefined || value === undefined)
+  if (key === undefined || value === undefined) {
     return { line, fault: `the ${key === undefined ? 'key' : 'value'} is missing` }
-  if (typeof family !== 'string' || typeof key !== 'string' || typeof value !== 'string')
+  }
+  if (typeof family !== 'string' || typeof key !== 'string' || typeof value !== 'string') {
     return { line, fault: 'key and value must be strings: put them in quotation marks' }
+  }
 
   const row = { line, key: (family === '' ? key : `${family}/${key}`).replace(/^\//, ''), value }
   if (expires === '') return row

@@ -39,16 +39,19 @@ export function writeClusterConf(
     const added = text
       .split('\n')
       .filter((line) => line !== '' && !(before ?? '').split('\n').includes(line))
-    if (text !== before)
+    if (text !== before) {
       draft.write(config, inUtf8(text), `write ${added.map((line) => `"${line}"`).join(', ')}`)
+    }
     const { obstacles } = draft
-    if (obstacles.length > 0)
+    if (obstacles.length > 0) {
       throw new CommandError([...obstacles, 'Nothing was changed.'].join('\n'))
+    }
     draft.apply()
     const { settings, faults } = readConfiguration({ config, keyFile }, {})
     if (faults.length > 0) throw invalid(`${faultsError({ faults }).message}\nnothing was changed`)
-    if (settings.general.cluster !== cluster)
+    if (settings.general.cluster !== cluster) {
       throw invalid(`the name of the cluster cannot be written into ${config}: nothing was changed`)
+    }
     const widened = letPass(dirname(keyFile), owner)
     draft.commit()
     return [

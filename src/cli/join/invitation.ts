@@ -43,14 +43,16 @@ export function readInvitation(text: string): Invitation {
   const [, format, content = '', checksum] = linePattern.exec(unwrapped(text)) ?? []
   const remedy =
     'nothing was changed. Copy the whole line that "lampfield invite" prints on a server of the cluster'
-  if (!unwrapped(text).includes('lampfield.'))
+  if (!unwrapped(text).includes('lampfield.')) {
     throw invalid(`this is not an invitation, and ${remedy}`)
+  }
   const damaged = invalid(`the invitation is damaged or incomplete, and ${remedy}`)
   if (checksum !== checksumOf(content)) throw damaged
-  if (format !== '1')
+  if (format !== '1') {
     throw invalid(
       'the invitation is from a newer Lampfield, and nothing was changed. Upgrade this server first',
     )
+  }
   const bytes = Buffer.from(content, 'hex')
   const keys = Array.from(
     { length: bytes[0] ?? 0 },
@@ -67,8 +69,9 @@ export function readInvitation(text: string): Invitation {
       keys.length > 0 &&
       [cluster, ...peers, ...latest].every(isText) &&
       [peers, latest].every(Array.isArray)
-    )
+    ) {
       return { cluster, keys, peers, latest }
+    }
   } catch {
     // It is damaged.
   }

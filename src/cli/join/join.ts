@@ -96,8 +96,9 @@ export async function join(call: Call): Promise<boolean> {
       call,
       `This server shares states with ${namesOf(others)} under another key. Leave them?`,
     ))
-  )
+  ) {
     return false
+  }
 
   const running = await client.node().catch(() => undefined)
   const changesKey = isAnother || !(running?.keyed ?? keys !== undefined)
@@ -110,9 +111,9 @@ export async function join(call: Call): Promise<boolean> {
     return true
   }
   const { met, reasons } = await meet(client)
-  if (met.length > 0)
+  if (met.length > 0) {
     say(`This server has joined the cluster ${invitation.cluster}, and met ${namesOf(met)}.`)
-  else {
+  } else {
     say(`This server has met no other one. It goes on trying ${invitation.peers.join(', ')}.`)
     for (const reason of reasons) say(reason)
   }
@@ -171,8 +172,9 @@ async function readLine({ stdin, stderr }: Terminal): Promise<string> {
       text.length > inputMaxCharacters ||
       hasLine(text) ||
       (stdin.isTTY === true && /\S\s*\n\s*\n$/.test(text))
-    )
+    ) {
       done()
+    }
   }
   await new Promise<void>((resolve) =>
     stdin.on('data', (part) => add(part, resolve)).on('end', resolve),
@@ -213,8 +215,9 @@ async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
     running === undefined
       ? !(isUsual(call) && service.includes('LoadState=loaded'))
       : !service.includes(`MainPID=${running.pid}\n`)
-  )
+  ) {
     return false
+  }
   await systemctl('restart', 'lampfield').catch((cause: unknown) => {
     throw new LampfieldError(
       'not-running',
@@ -224,8 +227,9 @@ async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
   })
   // An older systemd does not wait until the node answers.
   const endMs = Date.now() + meetMs.most
-  while (Date.now() < endMs && (await client.node().catch(() => undefined)) === undefined)
+  while (Date.now() < endMs && (await client.node().catch(() => undefined)) === undefined) {
     await setTimeout(250)
+  }
   const node = await client.node()
   if (node.keyed && node.cluster === cluster) return true
   throw invalid(

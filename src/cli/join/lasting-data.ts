@@ -25,8 +25,9 @@ export async function lastingDataWarning(
 async function describeData(client: ControlClient, store: string): Promise<string | undefined> {
   const channels = await client.channels().catch(() => undefined)
   // Only a running node can count them.
-  if (channels === undefined)
+  if (channels === undefined) {
     return existsSync(store) ? 'any lasting values and deletions in its store' : undefined
+  }
 
   const values = channels.reduce((sum, { lastingValues = 0 }) => sum + lastingValues, 0)
   const deletions = channels.reduce((sum, channel) => sum + (channel.deletions ?? 0), 0)

@@ -53,15 +53,16 @@ export async function planAddresses(
       !isUdp(transport) ||
       isOwn(transport) ||
       running.some(({ name }) => name === transport.name)
-    )
+    ) {
       continue
+    }
     const refusal = await bindRefusal(transport)
     if (
       refusal === undefined ||
       (refusal === 'EADDRINUSE' && held?.endsWith(`:${transport.port}`) === true)
-    )
+    ) {
       usable.push(transport)
-    else if (refusal === 'EADDRINUSE') {
+    } else if (refusal === 'EADDRINUSE') {
       site.obstacles.push(
         `The transport [${transport.name}] at ${placeText(section.place)} does not run, because port ${transport.port} is taken. At the next ` +
           'start it can take this port from chan_sip and its phones: remove the section, or give it another port with "bind".',
@@ -86,10 +87,11 @@ export async function planAddresses(
   if (!(await isFree(sipListen))) {
     const other = await spare(usualListen.host)
     if (listenSource === undefined) sipListen = other
-    else
+    else {
       site.obstacles.push(
         `${listenSource}: port ${sipListen.port} is taken. Remove sip_listen, or set it to ${addressText(other)}.`,
       )
+    }
   }
   wanted.push(sipListen)
 
@@ -105,10 +107,11 @@ export async function planAddresses(
     )
     return { sipListen, asterisk, transport: hasChoice ? best.name : undefined, transportConf: '' }
   }
-  if (asteriskSource !== undefined)
+  if (asteriskSource !== undefined) {
     site.obstacles.push(
       `${asteriskSource}: Asterisk has no UDP transport at ${addressText(settings.asterisk)}. Remove this setting.`,
     )
+  }
   // Asterisk calls phones by the first UDP transport in its files. In FreePBX that would be this
   // one, also after udp was switched on.
   if (site.isFreepbx) {

@@ -34,14 +34,16 @@ function passAccessLists(site: Site, node: Address): void {
         ({ name, value }) => name === 'acl' && !value.startsWith('config,pjsip.conf'),
       ),
     )
-  for (const { value, place } of elsewhere)
+  for (const { value, place } of elsewhere) {
     site.suspects.push(
       `Asterisk takes access lists from ${value} (${placeText(place)}): end each of them with "permit=${node.host}".`,
     )
-  for (const unknown of names.filter((name) => !lists.some((list) => list.name === name)))
+  }
+  for (const unknown of names.filter((name) => !lists.some((list) => list.name === name))) {
     site.suspects.push(
       `The access list ${unknown} is not in acl.conf. If it is in a database, end it with "permit=${node.host}".`,
     )
+  }
   const denies = ({ variables }: Section): boolean => {
     const rules = variables.filter(({ name }) => name === 'permit' || name === 'deny')
     const negated = (item: string): string => (item.startsWith('!') ? item.slice(1) : `!${item}`)
@@ -52,8 +54,9 @@ function passAccessLists(site: Site, node: Address): void {
       node,
     )
   }
-  for (const list of lastFirst(lists.filter(denies)))
+  for (const list of lastFirst(lists.filter(denies))) {
     site.addLine(list, `permit=${node.host}`, 'which refuses the node')
+  }
 }
 
 /** Of several identify sections that match an address, any one can win. */
@@ -70,8 +73,9 @@ function outrankIdentifies(site: Site, { name, sipListen }: AsteriskSettings): v
     !rivals.some((rival) => rival.name === name && rival.matches.includes(`${sipListen.host}/32`))
   const mendable = sections.filter((section) => isWide(section) && site.canEdit(section.end.file))
   for (const section of lastFirst(mendable)) {
-    if (variableOf(section, 'match')?.value !== `!${sipListen.host}/32`)
+    if (variableOf(section, 'match')?.value !== `!${sipListen.host}/32`) {
       site.addLine(section, line, 'which also matches the node')
+    }
   }
   for (const rival of rivals.filter(
     ({ name }) => !mendable.some((section) => section.name === name),
@@ -92,8 +96,9 @@ function outrankAnonymous(site: Site): void {
   const { identifiers, endpoints } = site.running
   const anonymous = identifiers.indexOf('anonymous')
   const ip = identifiers.indexOf('ip')
-  if (anonymous < 0 || anonymous > ip || !endpoints.some((name) => /^anonymous(@|$)/.test(name)))
+  if (anonymous < 0 || anonymous > ip || !endpoints.some((name) => /^anonymous(@|$)/.test(name))) {
     return
+  }
   const [global] = sectionsOfType(site.conf('pjsip.conf'), 'global')
   const place =
     global === undefined ? undefined : variableOf(global, 'endpoint_identifier_order')?.place

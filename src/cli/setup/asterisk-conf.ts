@@ -71,10 +71,11 @@ export function readAsteriskConf(draft: Draft, directory: string, name: string):
   function begin(title: string, options: readonly string[], place: Place): Section {
     const named = (wanted: string): Section[] => byName.get(wanted.toLowerCase()) ?? []
     const lacks = (what: string): void => {
-      if (isComplete)
+      if (isComplete) {
         faults.push(
           `${placeText(place)} needs a section [${what}] above it: add that section, or remove this one.`,
         )
+      }
     }
     const section: Section = { name: title, place, end: place, variables: [] }
     for (const option of options) {
@@ -99,13 +100,13 @@ export function readAsteriskConf(draft: Draft, directory: string, name: string):
 
   function include(verb: string, pattern: string, place: Place, chain: readonly string[]): void {
     const found = matches(draft, resolve(directory, pattern))
-    if (found.length === 0 && verb === 'include')
+    if (found.length === 0 && verb === 'include') {
       faults.push(
         `${placeText(place)} includes ${pattern}, which does not exist: create the file, or remove the line.`,
       )
-    else if (found.some((file) => chain.includes(file)))
+    } else if (found.some((file) => chain.includes(file))) {
       faults.push(`${placeText(place)} includes a file that includes it again: remove the line.`)
-    else for (const file of found) read(file, chain)
+    } else for (const file of found) read(file, chain)
   }
 
   /** `chain` has the files that include this one. */
@@ -118,16 +119,17 @@ export function readAsteriskConf(draft: Draft, directory: string, name: string):
       const [, verb = '', pattern = ''] = /^#(\S+)\s+["<]?(.*?)[">]?$/.exec(text) ?? []
       const [, key, value = ''] = /^([^#[][^=]*?)\s*=>?\s*(.*)$/s.exec(text) ?? []
       if (title !== undefined) section = begin(title, options?.split(',') ?? [], place)
-      else if (/^(try)?include$/i.test(verb))
+      else if (/^(try)?include$/i.test(verb)) {
         include(verb.toLowerCase(), pattern, place, [...chain, file])
-      else if (verb.toLowerCase() === 'exec') isComplete = false
-      else if (text.startsWith('['))
+      } else if (verb.toLowerCase() === 'exec') isComplete = false
+      else if (text.startsWith('[')) {
         faults.push(`${placeText(place)} lacks the "]" after the name of the section: add it.`)
-      else if (key !== undefined && section !== undefined) {
+      } else if (key !== undefined && section !== undefined) {
         section.variables.push({ name: key.toLowerCase(), written: key, value, place })
         section.end = place
-      } else if (key !== undefined && isComplete)
+      } else if (key !== undefined && isComplete) {
         faults.push(`${placeText(place)} belongs to no section: write the section above it.`)
+      }
     }
   }
 

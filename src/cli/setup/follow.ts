@@ -44,8 +44,9 @@ export function planPassword(
 }
 
 export function planPasswordRemoval(site: Site, node: NodeConf): void {
-  if (node.isWritten('password_file'))
+  if (node.isWritten('password_file')) {
     site.draft.write(passwordFileOf(node), undefined, 'remove the file')
+  }
 }
 
 /** The dialplan for FreePBX has this context in any case. */

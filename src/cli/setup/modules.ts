@@ -79,12 +79,13 @@ function keepPjsipIdle(site: Site): void {
     site.running.modules.has('chan_sip.so') &&
     isAutomatic(site) &&
     linesFor(site, websocket, /^noload$/).length === 0
-  )
+  ) {
     site.addLine(
       modulesSection(site)!,
       `noload => ${websocket}`,
       'so that chan_sip keeps its WebSocket phones',
     )
+  }
 }
 
 function loadAtStart(site: Site, module: string): void {

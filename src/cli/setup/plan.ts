@@ -45,8 +45,9 @@ export async function makePlan(
   const site = new Site(running)
   const before = site.conf('pjsip.conf')
   const modeSource = node.chosenAt('mode')
-  if (node.isOff && modeSource !== undefined)
+  if (node.isOff && modeSource !== undefined) {
     site.obstacles.push(`${modeSource}: mode is off. Remove this setting.`)
+  }
   const [withPassword, ofPassword] = planPassword(site, node)
   const modules = planModules(site, withPassword)
   const { sipListen, asterisk, transport, transportConf } = await planAddresses(site, node, held)

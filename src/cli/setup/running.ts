@@ -62,8 +62,9 @@ export function execute(program: string, args: readonly string[], maxMs: number)
       killSignal: 'SIGKILL',
     })
     let output = ''
-    for (const stream of [child.stdout, child.stderr])
+    for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding('latin1').on('data', (part: string) => (output += part))
+    }
     child.on('error', ({ message }) => resolve({ code: null, isLate: false, output: message }))
     child.on('close', (code) =>
       resolve({ code, isLate: child.killed, output: stripVTControlCharacters(output) }),
@@ -75,10 +76,11 @@ export function execute(program: string, args: readonly string[], maxMs: number)
 export async function asterisk(command: string, maxMs: number = answerMaxMs): Promise<string> {
   const { code, isLate, output } = await execute('asterisk', ['-rx', command], maxMs)
   if (code === 0) return output
-  if (output === 'spawn asterisk ENOENT')
+  if (output === 'spawn asterisk ENOENT') {
     throw new CommandError(
       'the program asterisk is not in PATH: install Asterisk first, and run this command as root',
     )
+  }
   throw new CommandError(
     isLate
       ? `Asterisk runs, but its console does not answer "${command}": restart Asterisk`

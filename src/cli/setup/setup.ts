@@ -53,8 +53,9 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
     refuseObstacles(plan.site)
   }
 
-  if (!succeeded(await new Transaction(plan.site, client, stdout).connect(plan), stdout))
+  if (!succeeded(await new Transaction(plan.site, client, stdout).connect(plan), stdout)) {
     return false
+  }
   await reportOthers(client, stdout, site.isFreepbx)
   for (const note of plan.site.notes) stdout.write(`note: ${note}\n`)
   if (plan.needsStorage && plan.settings.mailboxStorage !== 'shared') {
@@ -63,10 +64,11 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
         `${node.file}, and restart the node.\n`,
     )
   }
-  if (!(await client.node()).keyed)
+  if (!(await client.node()).keyed) {
     stdout.write(
       'The cluster has no key, so everyone on the network can join it. Make a key, and add servers with it: lampfield invite\n',
     )
+  }
   return true
 }
 
@@ -77,10 +79,11 @@ async function disconnect(
   const site = makeUndoPlan(await survey(), node)
   refuseObstacles(site)
   showPlan(site, stdout, [])
-  for (const member of await strandedMembers(client, node.settings.name))
+  for (const member of await strandedMembers(client, node.settings.name)) {
     stdout.write(
       `${paint(stdout, `note: ${member} will be invalid, and not be rung: give it another state interface, or none.`, 'yellow')}\n`,
     )
+  }
   if (options['dryRun'] !== undefined) return true
   // The other servers would keep the mailboxes of this one, and nothing would correct them any
   // more.
@@ -95,8 +98,9 @@ async function disconnect(
 }
 
 function refuseObstacles({ obstacles }: Site): void {
-  if (obstacles.length > 0)
+  if (obstacles.length > 0) {
     throw new CommandError([...obstacles, 'Nothing was changed.'].join('\n'))
+  }
 }
 
 function showPlan({ draft: { changes } }: Site, stdout: Output, modules: readonly string[]): void {
@@ -107,10 +111,11 @@ function showPlan({ draft: { changes } }: Site, stdout: Output, modules: readonl
     ...(modules.length === 0 ? [] : [`Asterisk: load ${modules.join(', ')}`]),
   ]
   if (steps.length === 0) stdout.write('No file needs a change.\n')
-  else
+  else {
     stdout.write(
       `The plan:\n${steps.map((step) => `  ${step}\n`).join('')}Then Asterisk reloads, and the node restarts. Calls go on.\n`,
     )
+  }
 }
 
 /** Undefined without a yes. */
@@ -164,8 +169,9 @@ async function strandedMembers(client: ControlClient, name: string): Promise<str
     const isRemote =
       entries.length > 0 &&
       entries.every(({ status, value }) => status !== 'self' || value === 'INVALID')
-    if (isRemote || (device.startsWith('hint:') && device.endsWith(`@${name}`)))
+    if (isRemote || (device.startsWith('hint:') && device.endsWith(`@${name}`))) {
       members.push(`In the queue ${queue}, the member ${member}`)
+    }
   }
   return members
 }
@@ -190,11 +196,13 @@ async function reportOthers(
   const alone = agreed ? ' No other server runs Lampfield yet.' : ''
   const sharing = others.length > 0 ? ` Hints are shared with ${others.join(', ')}.` : alone
   stdout.write(`${paint(stdout, `Asterisk is connected.${sharing}`, 'green')}\n`)
-  for (const alarm of alarms)
+  for (const alarm of alarms) {
     stdout.write(`${agreed ? `note: ${alarm}` : paint(stdout, `alarm: ${alarm}`, 'red')}\n`)
+  }
   const needsRemedy = isFreepbx && (await isBehindFirewall(client))
-  for (const note of needsRemedy ? [firewallRemedy, ...notes] : notes)
+  for (const note of needsRemedy ? [firewallRemedy, ...notes] : notes) {
     stdout.write(`note: ${note}\n`)
+  }
 }
 
 async function isBehindFirewall(client: ControlClient): Promise<boolean> {

@@ -91,13 +91,15 @@ export class Site {
     const custom = this.at(including.replace('.conf', '_custom.conf'))
     const file = this.conf(including).files.includes(custom) ? custom : this.at(including)
     const line = `#tryinclude ${parts[including]}`
-    if (this.draft.read(file) === undefined)
+    if (this.draft.read(file) === undefined) {
       this.draft.write(file, `${madeLine}\n`, `add "${line}"`)
+    }
     this.#edit(file, `add "${line}"`, (lines) => appended(lines, line))
-    if (readings() === 0)
+    if (readings() === 0) {
       this.obstacles.push(
         `${file} ends inside a comment that begins with ";--": end it with "--;".`,
       )
+    }
   }
 
   removePart(including: Including): void {
@@ -113,12 +115,13 @@ export class Site {
   /** Adds a line at the end of a section. */
   addLine({ name, end }: Section, line: string, why: string): void {
     const reason = `add "${line}" to [${name}], ${why}`
-    if (this.canEdit(end.file))
+    if (this.canEdit(end.file)) {
       this.#edit(end.file, reason, (lines) => lines.toSpliced(end.line, 0, marked(line)))
-    else
+    } else {
       this.obstacles.push(
         `${placeText(end)}: ${reason}. FreePBX writes this file, so make the change in its web page.`,
       )
+    }
   }
 
   /** Turns a line into a comment. */
@@ -135,15 +138,17 @@ export class Site {
     for (const including of includings) this.removePart(including)
     for (const file of [...includings, 'acl.conf', 'modules.conf'].flatMap(
       (name) => this.conf(name).files,
-    ))
+    )) {
       this.#edit(file, 'take back the lines of the setup', unmarked)
+    }
   }
 
   /** Changes the lines of a file that exists. Without lines, it is deleted. */
   #edit(file: string, reason: string, change: (lines: string[]) => string[] | undefined): void {
     const lines = this.draft.read(file)?.split('\n')
-    if (lines !== undefined)
+    if (lines !== undefined) {
       this.draft.write(file, change(lines)?.join('\n'), reason, { namedBy: this.#namerOf(file) })
+    }
   }
 
   #namerOf(file: string): number | undefined {
@@ -163,8 +168,9 @@ export class Site {
       if (
         refusalOf({ file, before: content, after: content, namedBy: this.#namerOf(file) }) !==
         undefined
-      )
+      ) {
         continue
+      }
       this.#edit(file, `change "${old}" to "${line}"`, (lines) =>
         lines.map((each) => (each.trim() === old ? each.replace(old, line) : each)),
       )
@@ -175,9 +181,10 @@ export class Site {
     const name = parts[including]
     const isInclude = (line: string): boolean =>
       /^\s*#(try)?include\s/.test(line) && line.includes(name)
-    for (const file of this.conf(including).files)
+    for (const file of this.conf(including).files) {
       this.#edit(file, `remove the line that includes ${name}`, (lines) =>
         lines.filter((line) => !isInclude(line)),
       )
+    }
   }
 }

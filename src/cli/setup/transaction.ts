@@ -55,8 +55,9 @@ export class Transaction {
     const held = (await this.#status().catch(() => undefined))?.sipListen
     return this.#guarded(async () => {
       // The node can hold a port that a transport of Asterisk waits for.
-      if (held !== undefined && held !== addressText(plan.settings.sipListen))
+      if (held !== undefined && held !== addressText(plan.settings.sipListen)) {
         await this.#systemctl('stop')
+      }
       this.#site.draft.apply()
       for (const module of plan.modules) await asterisk(`module load ${module}`)
       await this.#reload()
@@ -72,12 +73,13 @@ export class Transaction {
           (name) => `object of type 'endpoint' with id '${name}${isCut(name) ? '' : "' from"}`,
         ),
       )
-      if (retained.length > 0)
+      if (retained.length > 0) {
         return [
           'An endpoint would be gone after a restart of Asterisk: correct its section.',
           ...retained,
           ...quote(['at line']),
         ]
+      }
       if (causes.length === 0) return []
       const quotes = quote([plan.settings.name, host, 'pjsip.conf', ...plan.modules])
       return [...causes, ...quotes, ...this.#site.suspects]
@@ -90,8 +92,9 @@ export class Transaction {
       // When it stops, it withdraws the states of other servers from Asterisk, which must still
       // listen.
       await this.#systemctl('stop')
-      if (!(await this.#becomesTrue(async () => !(await this.#nodeRuns()))))
+      if (!(await this.#becomesTrue(async () => !(await this.#nodeRuns())))) {
         return ['The node still runs.']
+      }
       this.#site.draft.apply()
       await this.#reload()
       await this.#systemctl('start')
@@ -114,9 +117,9 @@ export class Transaction {
       const causes = await steps().catch((error: Error) => [
         this.#interrupt.signal.aborted ? interrupted : error.message,
       ])
-      if (causes.length > 0)
+      if (causes.length > 0) {
         await this.#rollBack(nodeRan, (error) => void causes.push(error.message))
-      else this.#site.draft.commit()
+      } else this.#site.draft.commit()
       return causes
     } finally {
       process.off('exit', restore)
@@ -153,17 +156,20 @@ export class Transaction {
     if (existsSync(dialplan) || files.includes(dialplan)) await asterisk('dialplan reload')
     // Asterisk keeps the objects of a file that is gone, but not those of an empty one.
     const empty = new Draft()
-    for (const file of files)
-      if (file.startsWith(site.at('/')) && !existsSync(file))
+    for (const file of files) {
+      if (file.startsWith(site.at('/')) && !existsSync(file)) {
         empty.write(file, '', 'for the reload')
+      }
+    }
     try {
       empty.apply()
       for (const module of [
         'res_pjsip.so',
         'res_pjsip_outbound_publish.so',
         'res_pjsip_publish_asterisk.so',
-      ])
+      ]) {
         await reload(module)
+      }
     } finally {
       empty.restore()
     }
@@ -204,11 +210,11 @@ export class Transaction {
     await this.#becomesTrue(async () => {
       const status = await this.#status().catch((error: Error) => error)
       if (status instanceof Error) problems = [status.message]
-      else if (status.sipListen !== addressText(settings.sipListen))
+      else if (status.sipListen !== addressText(settings.sipListen)) {
         problems = ['The node runs with another configuration.']
-      else if (status.problems.length === 0)
+      } else if (status.problems.length === 0) {
         problems = status.roundTrip ? [] : ['Asterisk has not reported its states.']
-      else {
+      } else {
         problems = status.problems
         return (
           status.link === 'refused' && this.#keeper === 'systemd' && Date.now() > refusedUntilMs
@@ -238,11 +244,11 @@ export class Transaction {
       code === 5 ||
       /not been booted with systemd|connect to .*bus/i.test(output)
     this.#keeper = hasNoService ? 'person' : 'systemd'
-    if (hasNoService)
+    if (hasNoService) {
       this.#stdout.write(
         `systemd does not run the node. Please ${verb} the node yourself, within a minute.\n`,
       )
-    else if (code !== 0) {
+    } else if (code !== 0) {
       const remedy = 'This command shows the reason: journalctl --unit lampfield --lines 20'
       throw new LampfieldError('not-running', `"systemctl ${verb} lampfield" failed. ${remedy}`)
     }
@@ -269,7 +275,8 @@ export async function becomesTrue(
   maxMs: number,
   condition: () => Promise<boolean>,
 ): Promise<boolean> {
-  for (const endMs = Date.now() + maxMs; Date.now() < endMs; await setTimeout(250))
+  for (const endMs = Date.now() + maxMs; Date.now() < endMs; await setTimeout(250)) {
     if (await condition()) return true
+  }
   return false
 }

@@ -124,8 +124,9 @@ async function lookRepeatedly(
       const isDecided = isLast || (haveFeedsAgreed && !states.differs)
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
     } catch (error) {
-      if (member.isConnected || isLast)
+      if (member.isConnected || isLast) {
         return unreachable({ kind: 'no-answer', error: messageOf(error) })
+      }
     }
     await pause(node.settings.clock, looks.pauseMs, signal)
   }
@@ -138,8 +139,9 @@ function differences({ memberlist }: Inspected, { feeds, groups = [] }: SyncResp
 
   const findings = servers.flatMap(({ feed, description: { name: server } }): Finding | [] => {
     const { length = 0, isActive = false } = theirs.get(feed.peer) ?? {}
-    if (feed.isActive !== isActive)
+    if (feed.isActive !== isActive) {
       return { kind: isActive ? 'inactive-here' : 'inactive-there', server }
+    }
     if (!isActive || length === feed.length) return []
 
     const updates = Math.abs(feed.length - length)

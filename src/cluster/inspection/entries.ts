@@ -37,8 +37,9 @@ export function* entriesOf(
 
   for (const member of servers) {
     for (const found of member.feed.keys()) {
-      if (found?.channel === channel && matches(found.key))
+      if (found?.channel === channel && matches(found.key)) {
         yield* publishedEntry(node, member, state, found.key)
+      }
     }
   }
 }
@@ -143,8 +144,9 @@ function retainedEntry(
   key: string,
 ): EntryView[] {
   const winner = node.lasting.valueOf(channel, key)
-  if (winner === undefined || servers.some(({ feed }) => hasVersion(feed, channel, key, winner)))
+  if (winner === undefined || servers.some(({ feed }) => hasVersion(feed, channel, key, winner))) {
     return []
+  }
 
   const { entity, value, time } = winner
   const speaker = speakerOf(node.memberlist, entity)

@@ -37,8 +37,9 @@ export async function roundTrips(
     const changedAt = clock.now()
     change(number)
     const confirmations = timed.map(async ({ member, changeMs }) => {
-      if (await confirms(node, member, changedAt + confirmMs))
+      if (await confirms(node, member, changedAt + confirmMs)) {
         changeMs.push(clock.now() - changedAt)
+      }
     })
     await Promise.all(confirmations)
   }

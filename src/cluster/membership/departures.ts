@@ -109,7 +109,8 @@ const runOf = ({ peer, description: { entity, name } }: DescribedMember): Run =>
 
 /** For a member that is not live. */
 function listedUntil({ status, description, health, contact }: Member): number {
-  if (status === 'unheard')
+  if (status === 'unheard') {
     return Math.max(contact.foundAt, contact.disconnectedAt) + listedMs.brief
+  }
   return health.statusAt + (description?.isTemporary === true ? listedMs.brief : listedMs.ended)
 }

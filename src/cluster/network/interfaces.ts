@@ -36,8 +36,9 @@ export function isOnNetworkOf({ name, infos }: Card, host: string): boolean {
   const subnets = new BlockList()
   for (const { cidr, family } of infos) {
     const [base, bits] = cidr?.split('/') ?? []
-    if (base !== undefined)
+    if (base !== undefined) {
       subnets.addSubnet(base, Number(bits), family === 'IPv4' ? 'ipv4' : 'ipv6')
+    }
   }
   return subnets.check(address, address.includes(':') ? 'ipv6' : 'ipv4')
 }

@@ -112,8 +112,9 @@ export class Author {
 
     let end: KeptEnd | undefined
     if (signal !== undefined) end = { kind: 'with-run' }
-    else if (ttlMs !== undefined)
+    else if (ttlMs !== undefined) {
       end = { kind: 'expires', expiresAt: settings.clock.wallMs() + ttlMs, ttlMs }
+    }
     const written = store.keepEntry(channel, key, kept ? entry : undefined, end)
 
     // A lasting value carries its time to live, and every node ends it.
@@ -157,8 +158,9 @@ export class Author {
     for (const key of keys) {
       if (this.#isStopped) return
       const open = this.#parts.settings.channels.get(key.channel)
-      if (open?.publish === true && isLasting(open.channel, key.key))
+      if (open?.publish === true && isLasting(open.channel, key.key)) {
         this.#tidyKey(open.channel, key.key, now)
+      }
       yield
     }
   }
@@ -188,8 +190,9 @@ export class Author {
     const { settings, store } = this.#parts
     let ttlMs: number | undefined
     if (end?.kind === 'with-run') ttlMs = 0
-    if (end?.kind === 'expires')
+    if (end?.kind === 'expires') {
       ttlMs = Math.min(end.ttlMs, end.expiresAt - settings.clock.wallMs())
+    }
 
     if (ttlMs !== undefined && ttlMs <= 0) {
       store.keepEntry(channel, key, undefined)?.catch(reportedElsewhere)
@@ -242,16 +245,17 @@ export class Author {
     const channel = settings.channels.get(where.channel)?.channel
     if (channel === undefined) return
 
-    if (!isLasting(channel, where.key))
+    if (!isLasting(channel, where.key)) {
       this.#replace(channel, where.key, undefined)?.catch(reportedElsewhere)
-    else if (lasting.isOwnNewest(where)) this.#endValue(channel, where.key)
+    } else if (lasting.isOwnNewest(where)) this.#endValue(channel, where.key)
   }
 
   /** The deletion has the next time after the value, so it defeats no later write. */
   #endValue(channel: AnyChannel, key: string): void {
     const winner = this.#parts.lasting.winnerOf(channel.name, key)
-    if (winner?.kind === 'value')
+    if (winner?.kind === 'value') {
       this.#delete(channel, key, winner.time + 1)?.catch(reportedElsewhere)
+    }
   }
 
   #delete(channel: AnyChannel, key: string, time: number): Promise<unknown> | undefined {

@@ -89,8 +89,9 @@ export class Gossip {
     detector.onGossip(message, from)
 
     const member = memberlist.find(message.peer)
-    if (member !== undefined && view !== undefined)
+    if (member !== undefined && view !== undefined) {
       events.emit({ type: 'view-heard', member, view })
+    }
 
     if (message.suspects.some(({ peer }) => peer === this.#own.peer)) {
       this.#isRefuting = true

@@ -96,8 +96,9 @@ export class Reporter {
     this.#reportAlarms()
 
     const listed = new Set(this.#node.memberlist.all().map(serverOf))
-    for (const server of this.#statuses.keys())
+    for (const server of this.#statuses.keys()) {
       if (!listed.has(server)) this.#statuses.delete(server)
+    }
   }
 
   /** An alarm is over with the sentence with which it began, so that a reader can pair the two. */

@@ -77,8 +77,9 @@ async function readStoreOf01(directory: string): Promise<Map<string, unknown>> {
 }
 
 function todaysValue(name: string, bytes: Buffer): [name: string, value: unknown][] {
-  if (name === 'identity/entity')
+  if (name === 'identity/entity') {
     return [['entity', bytes.toString('hex').replaceAll(/..(?=.)/g, '$&:')]]
+  }
   if (name === 'identity/incarnation') return [['incarnation', Number(bytes.toString())]]
   const state = deviceStates[bytes[7] ?? -1]
   if (!name.startsWith('entry/device_state/') || state === undefined) return []

@@ -18,8 +18,9 @@ export function sealed(name: string, value: unknown): string {
   const sum = sumOf(name, json)
 
   let text = json
-  for (let index = 0; index < sumLength; index += 1)
+  for (let index = 0; index < sumLength; index += 1) {
     text += digits.charAt((sum >>> (2 * index)) & 3)
+  }
   return text
 }
 

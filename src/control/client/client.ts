@@ -262,8 +262,9 @@ export class ControlClient {
       lastEventId,
     }
     const response = await this.#open('/events', { query }, signal)
-    if (response.statusCode !== 200)
+    if (response.statusCode !== 200) {
       throw problemError(JSON.parse(await readAll(response)) as Problem)
+    }
     return readEvents(response, signal, onId)
   }
 
@@ -318,8 +319,9 @@ export class ControlClient {
     signal: AbortSignal | undefined,
   ): Promise<IncomingMessage> {
     const search = new URLSearchParams()
-    for (const [name, value] of Object.entries(query))
+    for (const [name, value] of Object.entries(query)) {
       if (value !== undefined) search.set(name, String(value))
+    }
     const target = `${apiRoot}${path}?${search.toString()}`
     const { dataDirectory, remote } = this
     return new Promise((resolve, reject) => {
@@ -354,8 +356,9 @@ export class ControlClient {
   /** An answer that does not come from the routes of this version. */
   #misfit({ statusCode, statusMessage, headers }: IncomingMessage): LampfieldError {
     if (headers['lampfield-api'] !== undefined) return otherVersion(headers)
-    if (statusCode === 414 || statusCode === 431)
+    if (statusCode === 414 || statusCode === 431) {
       return invalid(`the request is too long for the node: ${lengthLimits}`)
+    }
     if (this.remote !== undefined) return refusal(this.remote, statusCode)
     return new LampfieldError(
       'peer-unreachable',

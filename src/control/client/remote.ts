@@ -14,10 +14,11 @@ export interface RemoteNode {
 /** Reads `https://pbx2:8090`, also without `http://`. */
 export function parseRemoteNode(text: string, tokenFile?: string): RemoteNode {
   const url = URL.parse(/^https?:\/\//i.test(text) ? text : `http://${text}`)
-  if (url === null || text === '')
+  if (url === null || text === '') {
     throw invalid(
       `"${text.slice(0, 80)}" is not the address of a node: write it as in a browser, such as https://pbx2:8090`,
     )
+  }
   return { url, token: tokenFile === undefined ? undefined : readTokenFile(tokenFile) }
 }
 

@@ -45,8 +45,9 @@ export class History {
     }
     keep('entry', (detail, timeMs) => this.#events.addEntry(detail, timeMs))
     keep('change', (detail, timeMs) => this.#events.addChange(detail, timeMs))
-    for (const type of ['member', 'alarm'] as const)
+    for (const type of ['member', 'alarm'] as const) {
       keep(type, (detail, timeMs) => this.#events.addOther(type, detail, timeMs))
+    }
   }
 
   /** The number of the latest event. */

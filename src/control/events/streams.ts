@@ -82,11 +82,12 @@ export class EventStreams {
    * subscribe to the channel.
    */
   open(request: StreamRequest, response: ServerResponse): Readable {
-    if (this.#streams.size >= streamsMax)
+    if (this.#streams.size >= streamsMax) {
       throw new LampfieldError(
         'limit-reached',
         `${streamsMax} event streams are open: close one of them first`,
       )
+    }
     if (request.channel !== undefined) this.node.snapshot(request.channel)
     const stream = { ...request, matches: matcher(request.pattern), isReplaced: false }
     this.#streams.add(stream)

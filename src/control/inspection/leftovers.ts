@@ -45,8 +45,13 @@ export function leftoverNotes(node: Node, only?: string): string[] {
   const mailboxNotes = mailboxes.filter(isAsked).flatMap((entry) => {
     const { key } = entry
     const home = phones.elsewhere(userMailbox.exec(key)?.groups?.['number'] ?? '', entry)
-    if (home === undefined || !hasNewMessages(entry.value) || !hasNewMessages(node.get('mwi', key)))
+    if (
+      home === undefined ||
+      !hasNewMessages(entry.value) ||
+      !hasNewMessages(node.get('mwi', key))
+    ) {
       return []
+    }
 
     // A voicemail server has the messages of all phones, whose servers have no mailboxes.
     const isDoubtful = only !== undefined || reporters.has(`${home.entity} ${key}`)
@@ -79,8 +84,9 @@ class Phones {
         entry.entity,
         (this.#configured.get(entry.entity) ?? new Set<string>()).add(number),
       )
-      if (isReachablePhone(entry))
+      if (isReachablePhone(entry)) {
         this.#reachable.set(number, [...(this.#reachable.get(number) ?? []), entry])
+      }
     }
   }
 

@@ -39,8 +39,9 @@ export function sameNumberNote(
   const servers = new Map<string, string[]>()
   for (const entry of entries) {
     const { key, name } = entry
-    if (isReachablePhone(entry) && !trunks.has(key.slice(key.indexOf('/') + 1)))
+    if (isReachablePhone(entry) && !trunks.has(key.slice(key.indexOf('/') + 1))) {
       servers.set(key, [...(servers.get(key) ?? []), name])
+    }
   }
   // Servers with the setting follow have the same users on purpose.
   const pairs = new Set(

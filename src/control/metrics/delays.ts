@@ -45,8 +45,9 @@ export class Delays {
           value === undefined ||
           entity === node.entity ||
           time < (backSince.get(entity) ?? startedAt)
-        )
+        ) {
           return
+        }
         const delayMs = clock.wallMs() - time
         if (delayMs <= delayMaxMs) this.#count(entity, Math.max(0, delayMs))
       },
@@ -74,8 +75,9 @@ export class Delays {
 
   #count(entity: string, delayMs: number): void {
     let series = this.#byEntity.get(entity)
-    if (series === undefined)
+    if (series === undefined) {
       this.#byEntity.set(entity, (series = { counts: boundsMs.map(() => 0), sumMs: 0 }))
+    }
     series.counts[boundsMs.findIndex((ms) => delayMs <= ms)]! += 1
     series.sumMs += delayMs
   }

@@ -67,10 +67,11 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
       ])
       for (const [stat, value] of Object.entries(stats())) {
         const total = totals[stat]
-        if (total !== undefined)
+        if (total !== undefined) {
           new Counter({ name: `lampfield_${stat}_total`, help: total, registers: [registry] }).inc(
             value,
           )
+        }
         // Earlier releases have no other names for the totals.
         add(
           stat,

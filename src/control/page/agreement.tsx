@@ -68,8 +68,9 @@ function verdictOf({ agreed, members, alarms }: Check): Summary {
   if (agreed && agreeing === total) return { tone: 'good', text: `${total} servers agree` }
   // A check does not compare servers that are reached only through relays.
   if (agreed) return { tone: 'good', text: `No difference, ${total - agreeing} not compared` }
-  if (members.some(({ verdict }) => verdict === 'differs'))
+  if (members.some(({ verdict }) => verdict === 'differs')) {
     return { tone: 'bad', text: 'Servers differ' }
+  }
   if (alarms.length > 0) return { tone: 'bad', text: counted(alarms.length, 'alarm') }
   return { tone: 'warn', text: `${agreeing} of ${total} servers agree` }
 }

@@ -270,8 +270,9 @@ export class Live {
 
     if (after === null || before === undefined) this.#sortedKeys.delete(channel)
     if (channel === 'shared_db') this.expiries.delete(key)
-    if (channel === 'device_state' && after === null && before !== undefined)
+    if (channel === 'device_state' && after === null && before !== undefined) {
       this.#withdrawn.set(key, { ...before, lastAt: Date.now() })
+    }
   }
 
   async #askExpiries(): Promise<void> {

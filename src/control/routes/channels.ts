@@ -46,8 +46,9 @@ export function channelRoutes(app: App, { node, history }: Sources): void {
     '/entries',
     about('listEntries', 'What each server reports', listOf(schemas.EntryView), search),
     ({ query: { channel, pattern, server } }) => {
-      if (server !== undefined && !isMember(node, server))
+      if (server !== undefined && !isMember(node, server)) {
         throw notFound(`there is no server ${server}`)
+      }
       return [...node.entries(channel, pattern, { server })].sort((a, b) =>
         a.key < b.key ? -1 : Number(a.key > b.key),
       )

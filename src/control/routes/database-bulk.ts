@@ -81,12 +81,14 @@ export class BulkWriter {
     return this.#inTurn(async () => {
       const { current, skipped } = importable(values)
       const foreign = values.findIndex(({ key }) => !isInFamily(key, family))
-      if (foreign >= 0)
+      if (foreign >= 0) {
         throw invalid(`nothing was imported: value ${foreign + 1} is not in the family ${family}`)
-      if (current.length === 0)
+      }
+      if (current.length === 0) {
         throw invalid(
           `nothing was imported: the family ${family} would be empty. Expired values and the family CF are skipped`,
         )
+      }
 
       const wanted = new Map(current.map((value) => [value.key, value]))
       const present = new Map(this.#valuesOf(family).map((value) => [value.key, value]))
@@ -159,8 +161,9 @@ export class BulkWriter {
 function importable(values: readonly DatabaseValue[]) {
   for (const [at, value] of values.entries()) {
     const fault = importFault(value)
-    if (fault !== undefined)
+    if (fault !== undefined) {
       throw invalid(`nothing was imported, because of value ${at + 1}: ${fault}`)
+    }
   }
 
   const allowed = values.filter(({ key }) => !key.startsWith(forwardings))
@@ -193,11 +196,12 @@ async function changeAll(
     for (const result of await Promise.allSettled(step.map((change) => change()))) {
       if (result.status === 'fulfilled') continue
       const { code, message } = result.reason as LampfieldError
-      if (code !== 'not-kept')
+      if (code !== 'not-kept') {
         throw new LampfieldError(
           code,
           `only some of the values were changed, so repeat the command: ${message}`,
         )
+      }
       notKept ??= new LampfieldError(
         code,
         `all values were changed, but not on the disk of this server: ${message}`,

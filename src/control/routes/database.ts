@@ -26,8 +26,9 @@ const written = {
 
 /** HTTP on loopback needs no token, so every program on a server could send calls to any number. */
 async function put(node: Node, key: string, value: string, options: SetOptions): Promise<void> {
-  if (key.startsWith(forwardings))
+  if (key.startsWith(forwardings)) {
     throw invalid('the family CF has the forwardings of users: set them in Asterisk')
+  }
   await node.set(channel, key, value, options)
 }
 
@@ -53,8 +54,9 @@ export function databaseRoutes(app: App, { node }: Sources): void {
     about('getValue', 'The shared value of a key', DatabaseValue, { params }),
     ({ params: { '*': key } }) => {
       const { value, expiresAt } = node.explain(channel, key)
-      if (typeof value === 'string')
+      if (typeof value === 'string') {
         return { key, value, ...(expiresAt !== undefined && { expiresAt }) }
+      }
       throw notFound(`there is no key ${key}`)
     },
   )
@@ -105,8 +107,9 @@ export function databaseRoutes(app: App, { node }: Sources): void {
       schema: { ...write, response: { ...write.response, ...plain('`ok`') } },
       preValidation: async (request: FastifyRequest) => {
         // Here null deletes the key, as an empty value does.
-        if (valueIn(request.body) === null)
+        if (valueIn(request.body) === null) {
           request.query = { value: '', ...(request.query as object) }
+        }
         preventValueCoercion(request)
       },
     },
@@ -199,8 +202,9 @@ function wouldBeAltered(value: unknown): boolean {
 }
 
 function preventValueCoercion({ query, body }: FastifyRequest): void {
-  if (wouldBeAltered(valueIn(query) ?? valueIn(body)))
+  if (wouldBeAltered(valueIn(query) ?? valueIn(body))) {
     throw invalid('the value is null or a long number: send it as a string')
+  }
 }
 
 function preventImportCoercion(body: unknown): void {
@@ -211,8 +215,9 @@ function preventImportCoercion(body: unknown): void {
     // The validator would read the null that many clients send for "no expiry" as the year 1970.
     if (item?.['expiresAt'] === null) delete item['expiresAt']
 
-    if (wouldBeAltered(valueIn(item)))
+    if (wouldBeAltered(valueIn(item))) {
       throw invalid(`nothing was imported, because of value ${at + 1}: send it as a string`)
+    }
   }
 }
 

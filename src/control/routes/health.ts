@@ -16,8 +16,9 @@ export function healthRoutes(app: App, { node }: Sources): void {
     '/readyz',
     about('getReadiness', 'Whether the node has the states of the other servers', status),
     () => {
-      if (node.status !== 'running')
+      if (node.status !== 'running') {
         throw new LampfieldError('not-running', `the node is ${node.status}`)
+      }
       if (node.hasJoined()) return { status: node.status }
       throw new LampfieldError('not-running', 'the node is still looking for the other servers')
     },

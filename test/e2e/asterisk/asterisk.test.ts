@@ -57,8 +57,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
       PbxServer,
       PbxServer,
     ]
-    for (const server of [a, b, c])
+    for (const server of [a, b, c]) {
       expect(await server.run('lampfield asterisk setup --yes')).toContain('Asterisk is connected')
+    }
     await agree()
   })
 

@@ -79,8 +79,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
           '[support]\nmember => PJSIP/102\n',
         ),
       ])) as [PbxServer, PbxServer]
-      for (const server of [a, b])
+      for (const server of [a, b]) {
         await server.write('/etc/lampfield/lampfield.conf', '[general]\nhttp = 127.0.0.1:8090\n')
+      }
       await b.run(`hostname ${second}`)
       await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
       ;[caller, callee, agent, colleague] = await Promise.all([

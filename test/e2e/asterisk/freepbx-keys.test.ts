@@ -237,8 +237,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     /** Each server on the way judges by its own Asterisk, which can be later than the key's. */
     async function ringsOnAll(number: string): Promise<void> {
       await expect.poll(await phone(200).watch(number)).toBe('early')
-      for (const server of [a, c])
+      for (const server of [a, c]) {
         await expect.poll(() => server.device(`PJSIP/${number}`)).toBe('RINGING')
+      }
     }
 
     /**
@@ -250,8 +251,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
       await ringsOnAll(number)
       const from = a.manager.events.length
       expect(await phone(200).dial(`**${number}`)).toBeGreaterThan(400)
-      for (const server of [a, b, c])
+      for (const server of [a, b, c]) {
         await expect.poll(() => server.console('core show channels concise')).toBe('')
+      }
 
       const trunksWith = (extension: string): string[] =>
         a.manager.events

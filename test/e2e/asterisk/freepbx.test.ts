@@ -38,8 +38,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     server: PbxServer,
     options: FreepbxOptions = server === a ? berlin : paris,
   ): Promise<void> {
-    for (const [name, text] of Object.entries(generatedFiles(options)))
+    for (const [name, text] of Object.entries(generatedFiles(options))) {
       await server.write(`/etc/asterisk/${name}`, text)
+    }
     await server.console('core reload')
   }
   /**
@@ -115,8 +116,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
   test('each server has its own switches, parking slots, page groups and trunks', async () => {
     await call(a!, 'Local/*2810@from-internal')
     await shows(a!, '*2810', 'InUse')
-    for (const device of ['TC1', 'PAGE700'])
+    for (const device of ['TC1', 'PAGE700']) {
       await a!.console(`devstate change Custom:${device} INUSE`)
+    }
     await call(a!, 'PJSIP/carrier', 30)
     await until(async () => (await a!.device('PJSIP/carrier')) === 'INUSE')
     await a!.manager.action('Originate', {
@@ -128,8 +130,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await arrived(a!, b!)
     expect(await lamp(b!, '701')).toBe('Idle')
     expect(await lamp(b!, '*2810')).toBe('Idle')
-    for (const device of ['TC1', 'PAGE700'])
+    for (const device of ['TC1', 'PAGE700']) {
       expect(await b!.device(`Custom:${device}`)).toBe('UNKNOWN')
+    }
     expect(await b!.device('PJSIP/carrier')).toBe('NOT_INUSE')
     await call(a!, 'Local/*2810@from-internal')
     await shows(a!, '*2810', 'Idle')
@@ -243,8 +246,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     const release060 = (await bundleRevision('aa0db69')).slice(root.length)
     await a!.run(`node /srv${release060} asterisk setup --yes`)
     expect(await upgrade()).toContain('The setup must run again')
-    for (const command of ['asterisk status', 'check'])
+    for (const command of ['asterisk status', 'check']) {
       expect(await a!.run(`lampfield ${command} || true`)).toContain('must run again')
+    }
     await a!.run('lampfield asterisk setup')
     expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
   })

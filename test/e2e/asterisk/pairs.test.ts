@@ -64,10 +64,11 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
     await shows('INUSE')
     const changes = await other.manager.watch('Custom:phone', 'INUSE')
     await b.run('systemctl restart lampfield')
-    for (const server of [other, a, b])
+    for (const server of [other, a, b]) {
       await until(async () =>
         (await server.run('lampfield check --others 2 || true')).includes('all agree'),
       )
+    }
     await pass(4000)
     expect(changes()).toEqual([])
     expect(await b.run('lampfield asterisk status')).toContain('standby: true')
@@ -149,8 +150,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     return result
   }
   const leadsTo = async (result: number, servers = [a, b]): Promise<void> => {
-    for (const server of servers)
+    for (const server of servers) {
       await expect.poll(() => call(server), { interval: 200 }).toBe(result)
+    }
   }
   const lamps = async (device: string, state: string): Promise<void> => {
     for (const server of [a, b]) await expect.poll(() => server.device(device)).toBe(state)
@@ -188,10 +190,11 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     })
     await a.run('lampfield keygen /etc/lampfield/cluster.key')
     await b.write('/etc/lampfield/cluster.key', await a.run('cat /etc/lampfield/cluster.key'))
-    for (const server of [a, b])
+    for (const server of [a, b]) {
       await server.run(
         "cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf",
       )
+    }
     before = await filesOf(a)
     // The second server begins with release 0.4.1.
     await b.run('cp /usr/local/bin/lampfield /var/tmp/')
@@ -233,8 +236,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await b.run(
       `node /srv${(await bundleRevision('999e915')).slice(root.length)} asterisk setup --yes`,
     )
-    for (const command of ['check', 'asterisk status'])
+    for (const command of ['check', 'asterisk status']) {
       expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
+    }
     await b.run('lampfield asterisk setup --yes')
     expect(await b.run('lampfield asterisk status')).not.toContain('problem')
   })
@@ -246,8 +250,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     for (const lamp of ['DND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'BUSY')
     await phone(b, 104).dial('*79')
     await leadsTo(104)
-    for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104'])
+    for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104']) {
       await lamps(`Custom:${lamp}`, 'UNAVAILABLE')
+    }
   })
 
   test('the user panel sets the lamp of a forwarding before its key', async () => {
@@ -317,8 +322,9 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
   })
 
   test('an idle node with 40 users causes no warning in Asterisk, and few lines in its logs', async () => {
-    for (let user = 400; user < 440; user++)
+    for (let user = 400; user < 440; user++) {
       await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
+    }
     await a.console('logger add channel idle.log warning,error,verbose(3)')
     await a.console('logger add channel idle-security.log security')
     await a.console('core set verbose 3')

@@ -102,8 +102,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     await b.run('systemctl stop lampfield')
     await until(async () => (await a.device('Custom:last')) === 'UNKNOWN')
     for (let call = 0; call < 100; call++) {
-      for (const state of ['RINGING', 'INUSE', 'NOT_INUSE'])
+      for (const state of ['RINGING', 'INUSE', 'NOT_INUSE']) {
         await b.console(`devstate change Custom:phone ${state}`)
+      }
     }
     const changes = await a.manager.watch('Custom:phone')
     await b.run('systemctl start lampfield')
@@ -137,8 +138,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
       `sed -i 's/^mailbox_storage = separate/mailbox_storage = shared/' /etc/lampfield/lampfield.conf; systemctl restart lampfield`,
     )
     // Without polls, since these two servers only pretend to share their storage.
-    for (const server of [a, b])
+    for (const server of [a, b]) {
       await server.run('asterisk -rx "module unload app_voicemail.so" || true')
+    }
     await arrived()
     await a.run(notifyMailbox(1, 0))
     await show('MWI:100@default', 'INUSE')

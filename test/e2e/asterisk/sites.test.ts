@@ -28,13 +28,15 @@ test.runIf(has('root', 'ip', 'nft', 'perl', 'mmdebstrap'))(
         `sed -i 's/^.options..*/&\\nentityid = 02:00:00:00:00:0${index + 1}/' /etc/asterisk/asterisk.conf`,
       )
       await server.startAsterisk()
-      if (index > 0)
+      if (index > 0) {
         await server.write('/etc/lampfield/lampfield.conf', '[general]\npeer = 10.77.0.1\n')
+      }
       await server.run('lampfield asterisk setup --yes')
       await server.console(`devstate change ${lamps[index]} INUSE`)
     }
-    for (const server of servers)
+    for (const server of servers) {
       for (const lamp of lamps) await until(async () => (await server.device(lamp)) === 'INUSE')
+    }
     const restart = async (): Promise<void> => {
       await servers[0]!.run('systemctl restart lampfield')
       await until(async () =>

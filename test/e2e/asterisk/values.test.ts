@@ -37,8 +37,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
 
   beforeAll(async () => {
     ;[a, b] = (await startPbxServers(life, [office(0, 1), office(1, 0)])) as [PbxServer, PbxServer]
-    for (const server of [a, b])
+    for (const server of [a, b]) {
       await server.write('/etc/lampfield/lampfield.conf', example('values.md', 'http = '))
+    }
     await b.run(
       `cd /etc/lampfield; echo '${token}' >token; chmod 600 token; echo 'http_token_file = token' >>lampfield.conf`,
     )

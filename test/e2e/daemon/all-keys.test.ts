@@ -24,8 +24,9 @@ describe('a node that is still joining', () => {
       channels: ['shared_db'],
     })
     await other.start()
-    for (let number = 0; number < 50_000; number += 1)
+    for (let number = 0; number < 50_000; number += 1) {
       await other.set('shared_db', `cidname/${number}`, 'Ann')
+    }
     for (const key of ['desk/1', 'desk/2', 'room/1']) await other.set('shared_db', key, 'x')
 
     const run = await startDaemon(t, '--peer', other.addresses()[0]!)

@@ -79,8 +79,9 @@ test('asterisk setup connects Asterisk with its node, can run again, and --undo 
     for (const verb of flags.includes('--undo') ? ['stop', 'start'] : ['restart']) {
       await until(() => readFileSync(at('asked'), 'utf8') === `${verb}\n`)
       if (verb !== 'start') await node?.stop()
-      if (verb !== 'stop')
+      if (verb !== 'stop') {
         node = await startNode(at('data'), ['--config', at('etc/lampfield.conf')])
+      }
       writeFileSync(at('asked'), '')
     }
     return result

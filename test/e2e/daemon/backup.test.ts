@@ -40,10 +40,12 @@ class Machine {
     readonly host: string,
   ) {
     this.#disk = mkdtempSync(join(directory, 'disk-'))
-    for (const folder of ['bin', 'etc/lampfield', 'var/lib/lampfield', 'var/backups'])
+    for (const folder of ['bin', 'etc/lampfield', 'var/lib/lampfield', 'var/backups']) {
       mkdirSync(this.path(folder), { recursive: true })
-    for (const [name, text] of Object.entries(commands))
+    }
+    for (const [name, text] of Object.entries(commands)) {
       writeFileSync(this.path(`bin/${name}`), `#!/bin/sh\n${text}\n`, { mode: 0o755 })
+    }
     t.onTestFinished(async () => void (await this.run('systemctl stop lampfield')))
   }
 
@@ -89,11 +91,12 @@ test.runIf(has('root', 'ip', 'unshare', 'mount', 'tar'))(
     const [backUp, restore] = [example('backup.md', '-czf'), example('backup.md', '-xzf')]
     await pbx1.run('lampfield keygen /etc/lampfield/cluster.key')
     await pbx2.run(`cp ${pbx1.path('etc/lampfield/cluster.key')} /etc/lampfield`)
-    for (const [name, machine] of Object.entries({ pbx1, pbx2 }))
+    for (const [name, machine] of Object.entries({ pbx1, pbx2 })) {
       writeFileSync(
         machine.path('etc/lampfield/lampfield.conf'),
         `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\n`,
       )
+    }
     await both('systemctl start lampfield')
     await pbx1.run('lampfield db put desk 1 007')
     await pbx2.run(

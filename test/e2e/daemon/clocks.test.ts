@@ -71,8 +71,9 @@ test.runIf(has('root', 'ip', 'faketime')).for([0, 10])(
       }
     }
     const isFirst = async (status: string): Promise<void> => {
-      for (const name of ['b', 'c'])
+      for (const name of ['b', 'c']) {
         await until(async () => new RegExp(`\\ba +${status}`).test(await on(name, 'members')))
+      }
     }
 
     await isFirst('alive')

@@ -186,8 +186,9 @@ test('watch goes on after a restart of the node', async () => {
   const node = await start()
   const [stdout, stderr] = [new PassThrough(), new PassThrough()]
   let seen = ''
-  for (const stream of [stdout, stderr])
+  for (const stream of [stdout, stderr]) {
     stream.on('data', (part: Buffer) => (seen += part.toString()))
+  }
   void run(['watch', '--data-dir', join(directory, 'watched')], {
     env: {},
     stdin: Readable.from([]),

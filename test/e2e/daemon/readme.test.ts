@@ -143,8 +143,9 @@ lampfield keygen /etc/lampfield/cluster.key
 sed -i 's/^;* *mode = .*/mode = bridge/; s/^;* *key_file = .*/key_file = \\/etc\\/lampfield\\/cluster.key/' /etc/lampfield/lampfield.conf
 lampfield config check
 cat /etc/systemd/system/lampfield.service`)
-  for (const text of ['enable --now lampfield', 'type=outbound-publish', 'ExecStart='])
+  for (const text of ['enable --now lampfield', 'type=outbound-publish', 'ExecStart=']) {
     expect(output).toContain(text)
+  }
 })
 
 test('the commands for a wrong lamp and for monitoring work', () => {

@@ -28,8 +28,9 @@ test('a node under Bun exchanges states with one under Node.js, with a cluster k
   const server = await Server.start(t, { clusterKey: new Uint8Array(32) })
   // Only long messages need the cipher that Bun can lack.
   const peers = await server.run(async ({ node }) => {
-    for (let number = 0; number < 500; number += 1)
+    for (let number = 0; number < 500; number += 1) {
       await node.set('device_state', `PJSIP/${number}`, 'INUSE')
+    }
     return node.addresses()
   })
   const program = `import { createNode } from '${root}/src/index.ts'

@@ -28,8 +28,9 @@ const directory = makeDirectory()
 function giveFiles(t: TestContext, host: string, files: Readonly<Record<string, string>>): void {
   mkdirSync(`/etc/netns/${host}`, { recursive: true })
   t.onTestFinished(() => rmSync(`/etc/netns/${host}`, { recursive: true }))
-  for (const [name, text] of Object.entries(files))
+  for (const [name, text] of Object.entries(files)) {
     writeFileSync(`/etc/netns/${host}/${name}`, text)
+  }
 }
 
 describe('no error escapes', () => {
@@ -62,11 +63,12 @@ describe('no error escapes', () => {
           await other.run(({ node }) => node.stop().then(() => node.start()))
           await other.run(write, `Custom:${key} there`)
         })
-        for (const each of [server, other])
+        for (const each of [server, other]) {
           await each.until(
             ({ node }, pattern) => node.list('device_state', pattern).length === 2,
             `Custom:${key} *`,
           )
+        }
         await server.until(({ node }) => node.members()[0]!.alarms.length === 0)
       },
     }
@@ -248,8 +250,14 @@ describe('nothing outlives the stop', () => {
         .on('error', () => {})
         .unref()
       await node.set('device_state', 'Custom:brief', 'INUSE', { ttlMs: 60_000 })
-      for (const call of [node.check(), node.settled(), node.roundTrips(), node.until(() => false)])
+      for (const call of [
+        node.check(),
+        node.settled(),
+        node.roundTrips(),
+        node.until(() => false),
+      ]) {
         call.catch(() => {})
+      }
       await new Promise((resolve) => setTimeout(resolve, 100))
     })
     expect(await server.run(leftovers)).toEqual([])
@@ -397,8 +405,9 @@ test('the reducer of the manual runs when it is bundled as the manual says, and 
   const [modules, recipe] = [join(cwd, 'node_modules'), example('library.md', 'npx esbuild')]
   mkdirSync(join(modules, 'lampfield'), { recursive: true })
   writeFileSync(join(modules, 'lampfield/index.ts'), `export * from '${root}/src/index.ts'`)
-  for (const name of ['classic-level', '.bin'])
+  for (const name of ['classic-level', '.bin']) {
     symlinkSync(join(root, 'node_modules', name), join(modules, name))
+  }
   writeFileSync(join(cwd, 'app.ts'), example('library.md', 'entries.reduce'))
   const run = (build: string): { stdout: string; stderr: string } =>
     spawnSync('sh', ['-ec', `${build}\nnode app.mjs`], { cwd, encoding: 'utf8' })

@@ -77,10 +77,11 @@ test('a closed server lets in its peer by name, and the servers that this one kn
   t.onTestFinished(() => rmSync(`/etc/netns/${here}`, { recursive: true }))
   writeFileSync(`/etc/netns/${here}/hosts`, '198.51.100.1 branch.example\n')
   // As behind NAT, the others can dial, and cannot be dialled.
-  for (const host of [peer, other])
+  for (const host of [peer, other]) {
     ip(
       `netns exec ${host} nft table inet t { chain c { type filter hook input priority 0 ; ip saddr 203.0.113.1 tcp dport 4001 drop ; } ; }`,
     )
+  }
   const server = await Server.start(t, { ...closed, host: here, peers: ['branch.example'] })
   await Server.start(t, { ...closed, host: peer, peers: ['203.0.113.1'] })
   await Server.start(t, { ...closed, host: other })

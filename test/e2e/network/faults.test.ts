@@ -108,8 +108,9 @@ test('a server that is frozen while another one stops for a restart gets the goo
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200)
     for (const lamp of ['PJSIP/3', 'PJSIP/4', 'PJSIP/5']) {
       await node.set('device_state', lamp, 'INUSE')
-      for (let tick = 0; tick < 10; tick += 1)
+      for (let tick = 0; tick < 10; tick += 1) {
         await new Promise((resolve) => process.nextTick(resolve))
+      }
     }
   })
   await setTimeout(100)

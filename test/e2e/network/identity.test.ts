@@ -118,8 +118,9 @@ test('the cluster key is replaced server by server, and no lamp changes; a serve
     clusterKey: [old],
   }))
   const servers = await startAll(t, options)
-  for (const [index, server] of servers.entries())
+  for (const [index, server] of servers.entries()) {
     await server.run(({ node }, key) => node.set('device_state', key, 'INUSE'), `Custom:${index}`)
+  }
   for (const clusterKey of [[old, next], [next, old], [next]]) {
     for (const index of [0, 1]) {
       const other = servers[1 - index]!

@@ -144,10 +144,11 @@ test('a server names a firewall that begins while it runs, but not a cable that 
   await Promise.all(servers.map((each) => each.until(hasJoined, 2)))
   cut.unplug(cut.hosts[0]!)
   filter(walled.hosts[0]!, 'meta l4proto tcp drop')
-  for (const server of servers.slice(0, 2))
+  for (const server of servers.slice(0, 2)) {
     await expect
       .poll(() => server.run(reasonsOf))
       .toMatchObject({ alarms: [expect.stringContaining('is heard but cannot be reached')] })
+  }
   await pass(2000)
   cut.plug(cut.hosts[0]!)
   for (const server of servers.slice(2)) {

@@ -169,8 +169,9 @@ test('a network card that appears later is used', async (t) => {
   const { hosts } = new Lan(t, 2)
   for (const host of hosts) ip(`-n ${host} address flush dev eth0`)
   const servers = await Promise.all(hosts.map((host) => Server.start(t, { host, mdns: true })))
-  for (const [index, host] of hosts.entries())
+  for (const [index, host] of hosts.entries()) {
     ip(`-n ${host} address add 10.77.0.${index + 1}/24 dev eth0`)
+  }
   await expectWithin(
     8000,
     'two servers meet on a card that appears later',

@@ -58,8 +58,9 @@ async function startSites(
 ): Promise<{ host: string; lines: Line[]; servers: Server[] }> {
   const { host, lines } = await connect(t, ...options)
   const servers = [await start(t, host, 'office')]
-  for (const [index, line] of lines.entries())
+  for (const [index, line] of lines.entries()) {
     servers.push(await start(t, line.host, `branch${index}`))
+  }
   await Promise.all(
     servers.map((each) =>
       each.until(({ node }, count) => node.list('device_state').length === count, servers.length),
@@ -91,8 +92,9 @@ const hasAlarm = async ({ node }: Inside, pattern: string): Promise<boolean> => 
 
 /** With extension numbers alone, the compressed states would be about one packet. */
 function publishManyPackets({ node }: Inside): void {
-  for (let number = 0; number < 500; number += 1)
+  for (let number = 0; number < 500; number += 1) {
     void node.set('device_state', `PJSIP/${crypto.randomUUID()}`, 'NOT_INUSE')
+  }
 }
 
 /** The alarm follows the failure of two connections, and each can take 40 s to fail. */
@@ -124,8 +126,9 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     )
     t.expect(distances).toEqual(['near', 'far', 'far'])
     lines[0]!.isOut = true
-    for (const index of [0, 2])
+    for (const index of [0, 2]) {
       await servers[index]!.until(({ node }) => node.get('device_state', 'branch0') === undefined)
+    }
   })
 
   test('no lamp changes in an outage of 5 s that is followed by 2 s of delay', async (t) => {
@@ -186,8 +189,9 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
       const office = await start(t, hosts[0]!, 'office')
       const second = await start(t, hosts[1]!, 'second')
       await office.run(({ node }) => {
-        for (let number = 0; number < 5000; number += 1)
+        for (let number = 0; number < 5000; number += 1) {
           void node.set('device_state', `PJSIP/${10_000 + number}`, 'NOT_INUSE')
+        }
       })
       const hasAll = ({ node }: Inside, count: number): boolean =>
         node.list('device_state').length === count

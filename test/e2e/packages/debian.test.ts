@@ -52,8 +52,9 @@ test(
     const debian = join(directory, 'root')
     const [fresh] = await Promise.all([newDebian('bookworm'), buildPackages(directory)])
     await execute('cp', ['--archive', fresh, debian])
-    for (const name of ['first.deb', 'next.deb', 'earlier.deb'])
+    for (const name of ['first.deb', 'next.deb', 'earlier.deb']) {
       await rename(join(directory, name), join(debian, 'srv', name))
+    }
     // A server of release 0.1 ran here.
     await cp(
       join(import.meta.dirname, '../../compat/data-0.1'),
@@ -231,8 +232,9 @@ test(
     for (const system of [first, second, far]) await system.run(`${setUp} --yes`)
 
     await far.run('asterisk -rx "devstate change Custom:door INUSE"')
-    for (const system of [first, second])
+    for (const system of [first, second]) {
       await until(() => system.shows('asterisk -rx "core show hints"', 'State:InUse'))
+    }
     await until(() => first.shows('lampfield check --others 2', 'all agree'))
     await until(() =>
       first.shows(

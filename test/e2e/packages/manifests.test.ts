@@ -143,7 +143,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
         const { fsGroup } = securityContext
         for (const { name, mountPath } of [...asterisk.volumeMounts, ...sidecar.volumeMounts]) {
           const { secret, configMap } = volumes.find((volume: any) => volume.name === name)
-          if (secret !== undefined)
+          if (secret !== undefined) {
             await mount(
               container,
               mountPath,
@@ -151,9 +151,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
               fsGroup,
               secret.defaultMode.toString(8),
             )
-          else if (configMap !== undefined)
+          } else if (configMap !== undefined) {
             await mount(container, mountPath, filesOf(configMap.name), fsGroup, '644')
-          else await container.system.run(`install -d -g ${fsGroup} -m 2777 ${mountPath}`)
+          } else await container.system.run(`install -d -g ${fsGroup} -m 2777 ${mountPath}`)
         }
         const node = startProcess(container, {
           args: sidecar.args,
@@ -172,8 +172,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
 
       const pods: Awaited<ReturnType<typeof startPod>>[] = []
       while (pods.length < deployment.spec.replicas) pods.push(await startPod())
-      for (const pod of pods)
+      for (const pod of pods) {
         await expect.poll(() => pod.exec('check --others 2')).toMatch(/all agree$/)
+      }
       await pods[0]!.system.console('devstate change Custom:night INUSE')
       await expect.poll(() => pods[1]!.exec('get Custom:night')).toBe('INUSE')
       await pods[1]!.exec('mwi set 100@default 2 1')

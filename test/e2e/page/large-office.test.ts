@@ -208,8 +208,9 @@ test('the lamps of a dead server turn grey in place, and the feed has one line f
   const peers = pbx1.node.addresses()
   const pbx3 = await Server.start(t, { name: 'pbx3', cluster: 'control-test', peers })
   await pbx3.run(async ({ node }) => {
-    for (let number = 50; number < 100; number += 1)
+    for (let number = 50; number < 100; number += 1) {
       await node.set('device_state', `PJSIP/${number}`, 'INUSE')
+    }
   })
   const page = await open('?density=dense')
   await expect.poll(() => page.locator('.lamp').count()).toBe(200)

@@ -138,8 +138,9 @@ test('people with a phone, a screen reader or a dark room can use it', async () 
 test('ten tabs of one browser all stay live', async () => {
   const context = await browser.newContext()
   const tabs: Page[] = []
-  for (let number = 0; number < 10; number += 1)
+  for (let number = 0; number < 10; number += 1) {
     tabs.push(await visit(await context.newPage(), alpha.url))
+  }
   for (const state of ['ONHOLD', 'BUSY'] as const) {
     await beta.node.set('device_state', 'Custom:tabs', state)
     await Promise.all(
@@ -151,12 +152,13 @@ test('ten tabs of one browser all stay live', async () => {
 })
 
 test('among 20,000 devices one is found by search, by state and with the keyboard alone', async () => {
-  for (let number = 0; number < deviceCount; number += 1)
+  for (let number = 0; number < deviceCount; number += 1) {
     void beta.node.set(
       'device_state',
       `PJSIP/${10_000 + number}`,
       number % 100 === 0 ? 'BUSY' : 'NOT_INUSE',
     )
+  }
   const page = await open(alpha.url)
   await page.locator('#total', { hasText: (deviceCount + 1).toLocaleString('en') }).waitFor()
   await page.getByRole('button', { name: /^Busy 200$/ }).click()
@@ -316,8 +318,9 @@ test('people log in with the dialog of the browser, once, and again after the to
   // fetching the icon.
   const challenges: (string | undefined)[] = []
   page.on('response', (response) => {
-    if (response.status() === 401 && response.url().includes('/api/'))
+    if (response.status() === 401 && response.url().includes('/api/')) {
       challenges.push(response.headers()['www-authenticate'])
+    }
   })
   const again = page.getByRole('button', { name: 'Log in again' })
   await again.waitFor()

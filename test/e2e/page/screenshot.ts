@@ -56,8 +56,9 @@ try {
       (await cli(['check', '--others', '2', '--data-dir', join(directory, 'pbx1')])).code === 0,
   )
   await clients[0]!.setDeviceState('Custom:night', 'NOT_INUSE')
-  for (let number = 101; number <= 136; number += 1)
+  for (let number = 101; number <= 136; number += 1) {
     await clients[number % 3]!.setDeviceState(`PJSIP/${number}`, calls[number] ?? 'NOT_INUSE')
+  }
   await clients[1]!.setDeviceState('Custom:door', 'RINGING')
 
   const page = await browser.newPage({ viewport: { width: 1200, height: 720 } })

@@ -39,8 +39,9 @@ async function commandsOf(program: string, words: readonly string[] = []): Promi
     [...words, flag].join(' '),
   )
   const [, list = ''] = /^Commands:\n([^]*?)(?:\n\n|$(?![^]))/m.exec(help) ?? []
-  for (const word of found(list, /^ {2}([a-z][\w-]*)/gm))
+  for (const word of found(list, /^ {2}([a-z][\w-]*)/gm)) {
     if (word !== 'help') names.push(...(await commandsOf(program, [...words, word])))
+  }
   return names
 }
 

@@ -96,8 +96,9 @@ test.for([
     const [a, b] = hosts.map((host) => new Host(t, host, ['--key-file', key])) as [Host, Host]
     await a.start(waiting)
     // It asks for what was set before it came.
-    for (let number = 0; number < 50; number += 1)
+    for (let number = 0; number < 50; number += 1) {
       await a.client.setDeviceState(`PJSIP/${number}`, 'INUSE')
+    }
     await a.client.setMailbox('100@default', { newMessages: 1, oldMessages: 0 })
     await b.start(joining)
     await b.shows('PJSIP/0', 'INUSE')
@@ -258,11 +259,12 @@ test.for(['0348c29', 'c085828'])(
     await old.shows('Custom:job', 'INUSE')
     // An earlier release passes on values in a sync, but signs of life only by gossip, so they can
     // arrive a heartbeat later.
-    for (const { client } of [a, b])
+    for (const { client } of [a, b]) {
       await until(
         async () =>
           (await client.members()).filter(({ status }) => status === 'alive').length === 2,
       )
+    }
     expect(await old.client.check()).toMatchObject({
       agreed: true,
       members: [{ verdict: 'agrees' }, { verdict: 'agrees' }],

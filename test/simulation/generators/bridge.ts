@@ -102,8 +102,9 @@ class History {
       )
       const { asterisk } = site
       this.#sites.push(site)
-      for (let phone = this.#pick([1, 9, 40]); phone > 0; phone--)
+      for (let phone = this.#pick([1, 9, 40]); phone > 0; phone--) {
         asterisk.own.set(this.#phoneOf(site, phone), 'NOT_INUSE')
+      }
       for (const mailbox of mailboxes) asterisk.spool.set(mailbox, { new: 0, old: 0 })
       asterisk.own.set(switches[0]!, this.#pick(['INUSE', 'NOT_INUSE']))
       const poll = (): void => {
@@ -169,8 +170,9 @@ class History {
     if (site.asterisk.own.get(device) === state) return site.asterisk.set(device, state)
     this.#act(site, device, state)
     // As the feature code of FreePBX does.
-    if (device === switches[0])
+    if (device === switches[0]) {
       site.asterisk.database.set('DAYNIGHT/C10', state === 'INUSE' ? 'NIGHT' : 'DAY')
+    }
     site.asterisk.set(device, state)
   }
 
@@ -191,8 +193,9 @@ class History {
     const setKey = (): void => {
       const before = asterisk.database.get(key) ?? ''
       // A key is found later if its lamp stays as it is, or changes at another time.
-      if (before !== value)
+      if (before !== value) {
         this.#act(site, key, value).isHeard &&= isAnnounced && (before === '' || value === '')
+      }
       asterisk.setKey(kind, '104', value)
     }
     const setLamp = (): void => asterisk.setLamp(kind, '104', value !== '')
@@ -224,10 +227,11 @@ class History {
       this.#pick([...switches, ...mailboxes, door, door]),
       this.#pick<DeviceState>(['INUSE', 'NOT_INUSE']),
     ]
-    if (key === door)
+    if (key === door) {
       return void (this.#chance(0.3)
         ? node.unset('device_state', door)
         : node.set('device_state', door, state))
+    }
     // On shared storage the next poll corrects a program.
     if (mailboxes.includes(key) && this.#isStorageShared) return
     this.#act(site, key, switches.includes(key) ? state : '0/0').isHeard = true
@@ -263,8 +267,9 @@ class History {
   // Faults
 
   #disturb(site: VirtualSite): void {
-    for (const act of this.#acts)
+    for (const act of this.#acts) {
       if (act.site === site && this.#cluster.clock.now() - act.atMs < arrivalMs) act.isHeard = false
+    }
   }
 
   #overload(site: VirtualSite): void {
@@ -308,8 +313,9 @@ class History {
         if (
           node.own('device_state', key) !== undefined &&
           !this.#phoneStates.get(site)!.has(`${key} ${text}`)
-        )
+        ) {
           this.#violate(site, `publishes ${key} ${text} of a call that ended before it started`)
+        }
         return
       }
       const name = `${entity} ${key} ${text} ${time}`
@@ -323,14 +329,15 @@ class History {
         if (
           text !== countsText(site.asterisk.spool.get(key)) &&
           !acts.some((act) => act.value === text)
-        )
+        ) {
           this.#violate(site, `brings back ${key} ${text}`)
+        }
         return
       }
       const act = acts.find((each) => each.site === site && each.value === text && !each.isUsed)
-      if (act === undefined)
+      if (act === undefined) {
         this.#violate(site, `sets ${key} to ${text}, and no person or program did`)
-      else act.isUsed = true
+      } else act.isUsed = true
     })
   }
 
@@ -455,10 +462,11 @@ class History {
   }
 
   #log(site: VirtualSite | undefined, text: string): void {
-    if (this.#isVerbose)
+    if (this.#isVerbose) {
       process.stdout.write(
         `${(this.#cluster.clock.now() / 1000).toFixed(3)} ${site?.server.name ?? ''} ${text}\n`,
       )
+    }
   }
 }
 

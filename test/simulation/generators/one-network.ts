@@ -278,8 +278,9 @@ class History {
     // Another server can just have reached the limit of entries.
     for (const name of names) server.node.set('device_state', name, 'INUSE').catch(() => {})
     await this.#pass(2)
-    for (const name of names)
+    for (const name of names) {
       if (server.status === 'running') void server.node.unset('device_state', name)
+    }
   }
 
   /**
@@ -296,12 +297,14 @@ class History {
       [second, 100],
     ] as const) {
       burstsAt.push(this.#cluster.clock.now())
-      for (const name of names.slice(0, count))
+      for (const name of names.slice(0, count)) {
         node.set('device_state', name, 'INUSE').catch(() => {})
+      }
       await this.#pass(1500)
     }
-    for (const { node } of [server, second])
+    for (const { node } of [server, second]) {
       for (const name of names) void node.unset('device_state', name)
+    }
   }
 
   /** A wrong clock, which can also jump while a node runs. */
@@ -391,9 +394,9 @@ class History {
     const others = this.#servers
       .filter((other) => other !== server && this.#random() < 0.5)
       .map(({ name }) => name)
-    if (kind === 'cut')
+    if (kind === 'cut') {
       for (const other of others.slice(0, 1)) this.#cluster.hub.cut(server.name, other)
-    else if (kind === 'partition') this.#cluster.hub.partition(others)
+    } else if (kind === 'partition') this.#cluster.hub.partition(others)
     else if (kind === 'heal') this.#cluster.hub.heal()
     else this.#cluster.hub.loss = this.#pick([0, 0.02, 0.02, 0.3])
     this.#log('network:', kind, server.name, others, this.#cluster.hub.loss)

@@ -245,8 +245,9 @@ class SitesHistory extends RandomHistory {
   #firstDifference(): string | undefined {
     for (const viewer of this.servers) {
       const aliveCount = viewer.node.stats()['members_alive']
-      if (aliveCount !== this.servers.length)
+      if (aliveCount !== this.servers.length) {
         return `${viewer.name} has ${aliveCount} alive members`
+      }
 
       const wrong = this.servers.find((each) => lampOn(viewer, each) !== this.#lamps.get(each))
       if (wrong !== undefined) return `${viewer.name} lacks the state of ${wrong.name}`

@@ -100,8 +100,9 @@ async function plant(kind: Kind, { find, replace, servers, seed = 1 }: Fault): P
     },
     staysInPlace,
   ])
-  if (count !== 1)
+  if (count !== 1) {
     throw new Error(`src/${room} contains this ${count} times, in place of once: ${find}`)
+  }
   // The simulator runs if it is called by its real path.
   const run = promisify(execFile)(process.execPath, [
     await realpath(program),

@@ -204,8 +204,9 @@ export class LastingOracle {
     }
     // Only a deletion that is forgotten lets an older write through, which its server never saw.
     const isOlder = shown.time < (newestOf(seen.known)?.time ?? -Infinity)
-    if (isOlder && !this.limits.forgetsDeletions)
+    if (isOlder && !this.limits.forgetsDeletions) {
       yield `shows ${shown.value}, and a later write is known`
+    }
   }
 
   *#onlyLaterWritesReplace(seen: Observation): Problems {
@@ -218,8 +219,9 @@ export class LastingOracle {
     if (seen.kind === 'written') {
       const isLater = (known: Write): boolean =>
         known.id === id && known.time >= seen.write.time && known.time < Infinity
-      if ([...viewer.knows].some(isLater))
+      if ([...viewer.knows].some(isLater)) {
         yield 'writes with an earlier time than a write that it knows'
+      }
     }
 
     if (seen.kind === 'changed' && seen.was !== undefined && seen.is === undefined) {
@@ -286,8 +288,9 @@ export class LastingOracle {
   #isInForce(write: Write, viewer: Host): boolean {
     if (!ends(write)) return true
     if (write.ttlMs === undefined || write.binding !== undefined || write.isMisdated) return false
-    if (this.clock.now() >= write.at + write.ttlMs || this.#knowsOnlyFastClocks(viewer))
+    if (this.clock.now() >= write.at + write.ttlMs || this.#knowsOnlyFastClocks(viewer)) {
       return false
+    }
     return this.#hasAuthor(write) || (write.expiresAt !== undefined && this.#areClocksRight)
   }
 
@@ -317,8 +320,9 @@ export class LastingOracle {
       [16, this.#expiryTimeStays(seen)],
     ] as const
     for (const [invariant, found] of problems) {
-      for (const problem of found)
+      for (const problem of found) {
         this.#fail(invariant, `for ${seen.id}, ${seen.viewer.server.name} ${problem}`)
+      }
     }
   }
 

@@ -124,8 +124,9 @@ export const isSame = (saved: Saved | undefined, { value, time }: Publication): 
 /** The cluster state of a key, computed in another way than in the core. */
 export function reduce(id: string, entries: readonly Entry[]): unknown {
   if (entries.length === 0) return undefined
-  if (id.startsWith('device_state ') && !id.includes('night'))
+  if (id.startsWith('device_state ') && !id.includes('night')) {
     return combineDeviceStates(entries.map(({ value }) => value as DeviceState))
+  }
   const messagesOf = ({ value }: Entry): number =>
     (value as Partial<MailboxCounts>).newMessages ?? 0
   const isNewer = (a: Entry, b: Entry): boolean =>

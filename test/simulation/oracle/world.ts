@@ -74,8 +74,9 @@ export class World {
       for (const b of this.servers) {
         const isReachable = groups.get(a) !== undefined && groups.get(a) === groups.get(b)
         const relation = this.relation(a, b)
-        if (relation.isReachable !== isReachable)
+        if (relation.isReachable !== isReachable) {
           Object.assign(relation, { isReachable, since: now })
+        }
       }
     }
   }
@@ -108,8 +109,9 @@ export class World {
     let relations = this.#relations.get(a)
     if (relations === undefined) this.#relations.set(a, (relations = new Map()))
     let relation = relations.get(b)
-    if (relation === undefined)
+    if (relation === undefined) {
       relations.set(b, (relation = { isReachable: false, since: 0, cutAt: -Infinity }))
+    }
     if (this.cluster.hub.isCut(a.name, b.name)) relation.cutAt = this.now
     return relation
   }
@@ -120,8 +122,9 @@ export class World {
     const visit = (server: Server, group: number): void => {
       if (groups.has(server) || server.status !== 'running') return
       groups.set(server, group)
-      for (const other of this.servers)
+      for (const other of this.servers) {
         if (!this.cluster.hub.isCut(server.name, other.name)) visit(other, group)
+      }
     }
     for (const [index, server] of this.servers.entries()) visit(server, index)
     return groups

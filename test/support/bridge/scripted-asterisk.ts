@@ -162,8 +162,9 @@ export class ScriptedAsterisk {
     this.#cancelBoot = this.#clock.after(bootMs, () => (this.#isBooted = true))
     if (this.status !== undefined) return
     // In the order of its modules.
-    for (const [device, state] of this.own)
+    for (const [device, state] of this.own) {
       if (!isCustom(device)) this.#publishDevice(device, state)
+    }
     this.reload()
     for (const [device, state] of this.#stored) this.#publishDevice(device, state)
     this.reloadVoicemail()
@@ -176,8 +177,9 @@ export class ScriptedAsterisk {
     this.#cancelBoot()
     this.#isBooted = this.isOverloaded = false
     for (const { sending } of this.#outbound.values()) sending?.cancel()
-    for (const each of [this.#outbound, this.#tags, this.#answers, this.told, this.mailboxes])
+    for (const each of [this.#outbound, this.#tags, this.#answers, this.told, this.mailboxes]) {
       each.clear()
+    }
     this.#nextTag = 0
     for (const undo of this.#unsaved.splice(0)) undo()
     for (const device of this.own.keys()) if (isCustom(device)) this.own.delete(device)
@@ -201,8 +203,9 @@ export class ScriptedAsterisk {
   poll(): void {
     for (const [mailbox, counts] of this.spool) {
       const shown = this.mailboxes.get(mailbox)
-      if (shown?.new !== counts.new || shown.old !== counts.old)
+      if (shown?.new !== counts.new || shown.old !== counts.old) {
         this.#publishMailbox(mailbox, counts)
+      }
     }
   }
 
@@ -223,8 +226,9 @@ export class ScriptedAsterisk {
 
   /** An empty value switches off. */
   setKey(kind: keyof typeof families, number: string, value: string): void {
-    if (!this.isLocked)
+    if (!this.isLocked) {
       this.#write(this.database, `${families[kind][0]}/${number}`, value || undefined)
+    }
   }
 
   setLamp(kind: keyof typeof families, number: string, isOn: boolean): void {
@@ -298,8 +302,9 @@ export class ScriptedAsterisk {
     if (
       outbound === undefined ||
       (body['type'] !== 'refresh' && !this.filter.test(String(body['device'] ?? body['uniqueid'])))
-    )
+    ) {
       return
+    }
     outbound.queue.push({ ...body, eid: this.eid })
     this.#sendNext(name, outbound)
   }
@@ -375,8 +380,9 @@ export class ScriptedAsterisk {
 
   #answered(text: string): void {
     for (const [name, outbound] of this.#outbound) {
-      if (outbound.sending === undefined || !text.includes(`branch=${outbound.sending.branch}\r`))
+      if (outbound.sending === undefined || !text.includes(`branch=${outbound.sending.branch}\r`)) {
         continue
+      }
       outbound.sending.cancel()
       outbound.sending = undefined
       outbound.tag = /^sip-etag: *(.*)\r$/im.exec(text)?.[1]
@@ -386,14 +392,15 @@ export class ScriptedAsterisk {
 
   /** The dialplan for messages of the node. */
   #dial(extension: string, body: string): number {
-    if ((this.hasOldDialplan ? /^\d$/ : /^\d\d?$/).test(extension))
+    if ((this.hasOldDialplan ? /^\d$/ : /^\d\d?$/).test(extension)) {
       this.database.set(`DAYNIGHT/C${extension}`, body)
-    else if (this.follows && (extension === 'dnd' || extension === 'forwarding')) {
+    } else if (this.follows && (extension === 'dnd' || extension === 'forwarding')) {
       const [id, number = '', old, value = '', light] = body.split('/')
       const read = (): string => this.database.get(`${families[extension][0]}/${number}`) ?? ''
       if (old !== value && old === read()) this.setSwitch(extension, number, value)
-      else if (light === 'light' && !this.hasOldDialplan)
+      else if (light === 'light' && !this.hasOldDialplan) {
         this.setLamp(extension, number, read() !== '')
+      }
       this.#send(
         this.#request('MESSAGE', `answer-${id}`, 'Content-Type: text/plain\r\n', `${id}/${read()}`),
       )
@@ -432,14 +439,17 @@ export class ScriptedAsterisk {
     const isOwn = body.eid === this.eid
     if (body.type === 'refresh') {
       this.refreshes[name]++
-      if (name === 'asterisk-devicestate')
+      if (name === 'asterisk-devicestate') {
         for (const [device, state] of this.own) this.#publishDevice(device, state)
-      else
-        for (const [mailbox, counts] of this.mailboxes)
+      } else {
+        for (const [mailbox, counts] of this.mailboxes) {
           if (counts.eid === this.eid) this.#publishMailbox(mailbox, counts)
+        }
+      }
     } else if (body.type === 'mailboxstate') {
-      if (!body.uniqueid.startsWith('lampfield-mark'))
+      if (!body.uniqueid.startsWith('lampfield-mark')) {
         this.heard.push(`${body.uniqueid} ${body.new}/${body.old}`)
+      }
       if (isOwn) this.#publishMailbox(body.uniqueid, body)
       else this.mailboxes.set(body.uniqueid, { old: body.old, new: body.new, eid: body.eid })
     } else if (body.cachable === 1) {

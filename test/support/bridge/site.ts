@@ -105,8 +105,9 @@ export async function startServers(
     })
   }
   // Gossipsub needs a moment after nodes have connected.
-  for (const { node } of servers)
+  for (const { node } of servers) {
     await until(() => node.members().filter(({ connected }) => connected).length === count)
+  }
   await pass(1000)
   for (const { bridge } of servers) await until(() => bridge.status().link === 'in step')
   return servers as [Server, Server, Server]

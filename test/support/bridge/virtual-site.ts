@@ -138,8 +138,9 @@ export class VirtualSite {
     const texts = this.#texts
     const blocksOf = (length: number): number => Math.ceil(length / 4096)
     const write = (path: string, text: string, keptLength: number): void => {
-      if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength))
+      if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength)) {
         throw new Error(`ENOSPC: no space left on device, ${path}`)
+      }
       if (process.isAlive) texts.set(path, text)
     }
     return {

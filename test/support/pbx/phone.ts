@@ -107,8 +107,9 @@ export class Phone {
       'Expires: 3600',
     ])
     const response = await this.#responseTo(subscribe)
-    if (!response.startsWith('SIP/2.0 200'))
+    if (!response.startsWith('SIP/2.0 200')) {
       throw new Error(`the key ${number} gets ${response.split('\r')[0]}`)
+    }
     const id = headerOf(subscribe, 'Call-ID')
     return () =>
       /<state>(\w+)/.exec(

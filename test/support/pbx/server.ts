@@ -189,8 +189,9 @@ export async function startPbxServers(
 ): Promise<PbxServer[]> {
   const program = (await bundle('src/cli/main.ts')).slice(repository.length)
   const roots: string[] = []
-  for (const { suite } of kinds)
+  for (const { suite } of kinds) {
     roots.push(process.env['ASTERISK_ROOT'] ?? (await debianWithAsterisk(suite)))
+  }
   return Promise.all(
     kinds.map(async ({ files }, index) => {
       const name = `pbx${index + 1}`
@@ -203,8 +204,9 @@ export async function startPbxServers(
       await server.write('/etc/hosts', `127.0.0.1 localhost\n127.0.1.1 ${name}\n`)
       await server.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node /srv${program} "$@"\n`)
       await server.write('/usr/local/bin/systemctl', systemctl)
-      for (const [file, text] of Object.entries({ 'manager.conf': manager, ...files }))
+      for (const [file, text] of Object.entries({ 'manager.conf': manager, ...files })) {
         await server.write(`/etc/asterisk/${file}`, text)
+      }
       await server.run('chmod +x /usr/local/bin/*; chown -R asterisk: /etc/asterisk')
       if (startsAsterisk) await server.startAsterisk()
       return server

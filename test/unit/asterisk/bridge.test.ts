@@ -23,8 +23,9 @@ test.concurrent('each report of a mailbox reaches the others, under its own name
     [1, 1],
     [0, 2],
     [0, 0],
-  ] as const)
+  ] as const) {
     a.asterisk.setMailbox('bunny-rabbit', fresh, old)
+  }
   await until(() => b.asterisk.heard.length === 4)
   expect(b.asterisk.heard).toEqual([
     'bunny-rabbit 2/0',

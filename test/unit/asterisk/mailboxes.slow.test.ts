@@ -11,8 +11,9 @@ const box = '100@default'
 async function waiting(test: TestContext, count: number): Promise<Server[]> {
   const servers = await startServers(test, count)
   const [first, ...others] = servers as [Server, ...Server[]]
-  for (const { asterisk } of others)
+  for (const { asterisk } of others) {
     for (const mailbox of [box, '101@default']) asterisk.setMailbox(mailbox, 0)
+  }
   await until(() => first.node.explain('mwi', box).entries.length === others.length)
   first.asterisk.setMailbox(box, 2)
   await until(() => servers.every(({ asterisk }) => asterisk.isWaiting(box)))

@@ -38,8 +38,9 @@ test('a request of Asterisk is read, and its response repeats what identifies it
   expect(headerOf(response, 'via')).toBe(
     'SIP/2.0/UDP 127.0.0.1:5060;received=127.0.0.1;rport=5060;branch=z9hG4bKPj719427c3-4f95-4137-a6f3-db327fa89151',
   )
-  for (const name of ['from', 'call-id', 'cseq'])
+  for (const name of ['from', 'call-id', 'cseq']) {
     expect(headerOf(response, name)).toBe(headerOf(request, name))
+  }
   expect(headerOf(response, 'to')).toMatch(/^<sip:lampfield@127.0.0.1>;tag=./)
 })
 

@@ -170,10 +170,11 @@ test('a file far above what people write is refused by its name, and 100,000 hin
   const huge = join(directory, 'huge')
   writeFileSync(huge, '', { mode: 0o600 })
   truncateSync(huge, 300e6)
-  for (const config of [huge, '/dev/zero'])
+  for (const config of [huge, '/dev/zero']) {
     expect(readConfiguration({ config }, {}).faults).toEqual([
       { source: config, sentence: expect.stringContaining('more than 16 MB') },
     ])
+  }
   expect(faultsOf('[general]\nkey_file = huge')).toEqual([
     expect.stringContaining(`${huge} cannot be read: it has more than 16 MB`),
   ])

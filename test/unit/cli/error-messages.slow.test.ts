@@ -97,8 +97,9 @@ test.for([17_000, 1_000_000])('a value of %d characters is too long', async (len
 })
 
 test('blanks that were pasted with the name of a device make no second device', async () => {
-  for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b'])
+  for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b']) {
     await ask('set', name, 'INUSE')
+  }
   expect(await served.client.deviceStates('*z*')).toEqual([{ name: 'Custom:z', state: 'INUSE' }])
   // An earlier release kept them.
   await served.node.set('device_state', 'Custom:y ', 'BUSY')

@@ -52,10 +52,12 @@ test('a planned restart runs the hook only for what changed, and another start m
   await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
   await other.start()
   // So many states take a node several steps.
-  for (let number = 0; number < 10_000; number += 1)
+  for (let number = 0; number < 10_000; number += 1) {
     await other.set('device_state', `SIP/${number}`, 'INUSE')
-  for (const device of ['PJSIP/same', 'PJSIP/changes', 'PJSIP/goes', 'Custom:both'])
+  }
+  for (const device of ['PJSIP/same', 'PJSIP/changes', 'PJSIP/goes', 'Custom:both']) {
     await other.set('device_state', device, 'INUSE')
+  }
   const server = serverWith(t, 'on_change', record, 'pattern = PJSIP/*, Custom:*')
   const peer = ['--peer', other.addresses()[0]!]
 

@@ -117,8 +117,9 @@ describe('--replace', () => {
   const before = { 'cidname/1': 'Al', 'cidname/2': 'Bo', 'cidname/3': 'Cy', 'cidnames/1': 'x' }
   const replace = (content: string): Promise<CliResult> => imports(content, 'cidname', '--replace')
   beforeEach(async () => {
-    for (const [key, value] of Object.entries(before))
+    for (const [key, value] of Object.entries(before)) {
       await served.node.set('shared_db', key, value)
+    }
   })
 
   test('it writes only the differences, and deletes last', async () => {

@@ -84,8 +84,9 @@ test('a cluster key in hexadecimal digits is the same key as its bytes', async (
   expect(() => createNode({ clusterKey: digits.slice(1) })).toThrow(
     refusal(/64 hexadecimal digits, and this one has 63 characters$/),
   )
-  for (const clusterKey of ['', null])
+  for (const clusterKey of ['', null]) {
     expect(() => createNode({ clusterKey })).toThrow(refusal(/hexadecimal/))
+  }
 })
 
 test('a wrong type is refused by its name', async () => {
@@ -161,8 +162,9 @@ test('no value in any place of any call gives another error than a LampfieldErro
         call().catch((error: unknown) => error),
         new Promise(setImmediate),
       ])
-      if (outcome instanceof Error && !(outcome instanceof LampfieldError))
+      if (outcome instanceof Error && !(outcome instanceof LampfieldError)) {
         raw.push(`${name}: ${outcome.message}`)
+      }
     }
   }
   expect(raw).toEqual([])

@@ -65,8 +65,9 @@ test('a lasting value ends too, but not the one that another server has set sinc
   await cluster.pass(10_000)
   await a.start()
   await cluster.pass(10_000)
-  for (const { node } of [a, b])
+  for (const { node } of [a, b]) {
     expect(node.list('shared_db')).toEqual([{ key: 'desk/2', value: 'b' }])
+  }
 })
 
 test('a state ends with the signal of its last set, and does not return after a restart', async () => {

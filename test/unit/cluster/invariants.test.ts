@@ -47,8 +47,9 @@ test('invariant 2: the order in which reports arrive does not matter', async () 
   for (const order of [reports, reports.toReversed()]) {
     const [cluster, ...servers] = await createCluster(3)
     for (const [index, state, time] of order) {
-      for (const device of [lamp, 'Custom:night'])
+      for (const device of [lamp, 'Custom:night']) {
         void servers[index]!.node.set('device_state', device, state, { time })
+      }
       await cluster.pass(100)
     }
     results.push(servers.map((server) => [stateOf(server), stateOf(server, 'Custom:night')]))
@@ -192,8 +193,9 @@ test('invariant 7: names that come and go take no memory, and new servers do not
 
 test('invariant 8: no lamp of a large server sticks while it goes on and off for long', async () => {
   const [cluster, a, b] = await createCluster(2)
-  for (let device = 0; device < 500; device += 1)
+  for (let device = 0; device < 500; device += 1) {
     void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+  }
   const record = recordOf(b!)
   // These are enough changes for several compactions. With one time, each value is equal to an
   // earlier one.
@@ -214,13 +216,15 @@ test('invariant 8: slow new servers get all lamps of a large and busy one', asyn
   let change = 0
   const work = async (rounds: number): Promise<void> => {
     for (let round = 0; round < rounds; round += 1) {
-      for (let count = 0; count < 5; count += 1)
+      for (let count = 0; count < 5; count += 1) {
         void a!.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
+      }
       await cluster.pass(20)
     }
   }
-  for (let device = 0; device < 1000; device += 1)
+  for (let device = 0; device < 1000; device += 1) {
     void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+  }
   // Some of them join during a compaction.
   for (let start = 0; start < 30; start += 1) {
     const [b] = await cluster.add(1)
@@ -238,8 +242,9 @@ test('invariant 8: a thousand of the largest values arrive, and later changes to
     value: (value): value is string => typeof value === 'string',
   })
   const [a, b] = await cluster.add(2, { channels: [notes] })
-  for (let number = 0; number < 1000; number += 1)
+  for (let number = 0; number < 1000; number += 1) {
     void a!.node.set(notes, `${number}`, '語'.repeat(4094))
+  }
   void a!.node.set(notes, 'last', 'arrived')
   await within(cluster, () => b!.node.get(notes, 'last') === 'arrived', 5000, 100)
   // Libp2p accepts parts of up to 4 MiB.
@@ -284,11 +289,12 @@ test('invariant 8: servers without a direct connection see each value in order',
 test('invariant 9: a server that was suspended or is overloaded accuses no healthy one', async () => {
   const [cluster, a, b, c] = await createCluster(3)
   const accused: string[] = []
-  for (const { node } of [a!, b!, c!])
+  for (const { node } of [a!, b!, c!]) {
     node.addEventListener(
       'member',
       ({ detail }) => void (detail.to === 'dead' && accused.push(detail.name)),
     )
+  }
   // At this moment it waits for a sign of life of another one.
   cluster.hub.pause('server2')
   await within(cluster, () => a!.node.members().some(({ status }) => status === 'suspect'), 5000)
@@ -306,8 +312,9 @@ test('invariant 9: a server that was suspended or is overloaded accuses no healt
 test('invariant 10: a planned restart changes no lamp on other servers', async () => {
   const [cluster, a, b] = await createCluster(2)
   const report = async (): Promise<void> => {
-    for (let device = 0; device < 3000; device += 1)
+    for (let device = 0; device < 3000; device += 1) {
       void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
+    }
   }
   await report()
   await cluster.pass(1000)

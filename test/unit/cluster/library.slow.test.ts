@@ -59,8 +59,9 @@ test.each(['check', 'reducer'])(
     expect(b!.node.get(strict, '4')).toBeUndefined()
     expect(b!.node.snapshot(strict).has('4')).toBe(false)
     expect(alarms[0]!.entity).toBe(a.node.entity)
-    for (const word of ['users', '"4"', 'server1', 'null'])
+    for (const word of ['users', '"4"', 'server1', 'null']) {
       expect(alarms[0]!.sentence).toContain(word)
+    }
     expect((await cluster.letRun(b!.node.check())).agreed).toBe(false)
     expect(b!.node.explain(strict, '4').value).toBeUndefined()
 
@@ -269,8 +270,9 @@ test('a watch that ends leaves nothing behind at its signal', async () => {
   const { signal } = new AbortController()
   for (let round = 0; round < 3; round += 1) {
     await a.node.set(numbers, 'x', round)
-    for await (const { after } of a.node.watch('*', { channel: numbers, initial: true, signal }))
+    for await (const { after } of a.node.watch('*', { channel: numbers, initial: true, signal })) {
       if (after === round) break
+    }
     const listener = (): void => {}
     a.node.addEventListener('change', listener, { signal })
     a.node.removeEventListener('change', listener)

@@ -36,8 +36,9 @@ test('at the limit the newest names of the server with the most entries are refu
   const [a, b] = await cluster.add(2, { entriesMax: 50 })
   await cluster.settle()
   let refused = 0
-  for (let call = 0; call < 80; call += 1)
+  for (let call = 0; call < 80; call += 1) {
     await a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE').catch(() => (refused += 1))
+  }
   await cluster.pass(2000)
   expect(refused).toBe(35)
   // Known devices can still change, and other servers can add new ones.
@@ -96,8 +97,9 @@ test('a server that gets another entity ID takes its entries along', async () =>
 test('sites that reach only the head office keep the lamps of each other while its server restarts', async () => {
   const cluster = new VirtualCluster({ seed: 1 })
   const [office, ...sites] = await cluster.add(6)
-  for (const { name } of sites)
+  for (const { name } of sites) {
     for (const other of sites) if (other.name !== name) cluster.hub.cut(name, other.name)
+  }
   await cluster.settle(30_000)
   for (const { node, name } of sites) void node.set('device_state', `PJSIP/${name}`, 'INUSE')
   await cluster.pass(10_000)
@@ -235,8 +237,9 @@ test('at the limit a server keeps its lamps when it fills its share, or returns 
   const [a, b, c] = await cluster.add(3, { entriesMax: 100, latestDevices: ['Custom:night'] })
   await cluster.settle()
   const fill = async ({ name, node }: VirtualServer): Promise<void> => {
-    for (let device = 0; device < 200; device += 1)
+    for (let device = 0; device < 200; device += 1) {
       await node.set('device_state', `PJSIP/${name}-${device}`, 'INUSE').catch(() => {})
+    }
     await cluster.pass(2000)
   }
   const shown = (): number[] =>
@@ -263,9 +266,11 @@ test('servers with a higher limit cannot fill the memory of another one together
   const [small, ...large] = await cluster.add(6)
   const [reader] = await cluster.add(1, { entriesMax: 50 })
   await cluster.settle()
-  for (const { name, node } of large)
-    for (let device = 0; device < 50; device += 1)
+  for (const { name, node } of large) {
+    for (let device = 0; device < 50; device += 1) {
       void node.set('device_state', `${name}/${device}`, 'INUSE')
+    }
+  }
   await cluster.pass(3000)
   void small!.node.set('device_state', 'PJSIP/alice', 'INUSE')
   await cluster.pass(3000)

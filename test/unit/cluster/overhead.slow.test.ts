@@ -41,8 +41,9 @@ test('a burst that comes in several turns fills its messages, and its end does n
   const { cluster, writer, reader, published } = await restingPair()
   const write = (first: number): void => {
     if (first < 2800) cluster.clock.after(0, () => write(first + 200))
-    for (let key = first; key < first + 200; key += 1)
+    for (let key = first; key < first + 200; key += 1) {
       void writer.set('device_state', `PJSIP/${key}`, 'INUSE')
+    }
   }
   write(0)
   await cluster.pass(3)

@@ -31,8 +31,9 @@ test.each(runs)(
       await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
       await old.stop({ handOverMs: 5000 })
       cluster.hub.loss = 0
-      for (const { node } of servers)
+      for (const { node } of servers) {
         expect(node.get('mwi', '100@default')?.newMessages, `step ${step}`).toBe(step)
+      }
     }
     await cluster.pass(10_000)
     for (const { node } of servers) expect((await cluster.letRun(node.check())).agreed).toBe(true)

@@ -23,8 +23,9 @@ test('a node that finds many messages at once lets other work run between them',
   for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
   await cluster.pass(1)
   // A socket hands over all that it has in one turn.
-  for (const [data] of held.mock.calls)
+  for (const [data] of held.mock.calls) {
     reader!.network.handlers!.onMessage(data, writer!.network.peer)
+  }
   expect(reader!.node.list('device_state').length).toBeLessThanOrEqual(2000)
   await cluster.pass(300)
   expect(reader!.node.list('device_state')).toHaveLength(20_000)

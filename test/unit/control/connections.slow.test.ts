@@ -16,8 +16,9 @@ test('every server knows the connections between the others, also those of one t
     )
     return pairs.flatMap(([from, to]) => (from < to ? `${from.at(-1)}-${to.at(-1)}` : [])).sort()
   }
-  for (const index of servers.keys())
+  for (const index of servers.keys()) {
     expect(pairsOn(index)).toEqual(['1-2', '1-3', '1-4', '2-3', '2-4'])
+  }
   servers[1]!.kill({ power: true })
   await cluster.pass(30_000)
   for (const index of [0, 2, 3]) expect(pairsOn(index)).toEqual(['1-3', '1-4'])

@@ -358,8 +358,9 @@ test('the history drops its oldest events when it is full, and says since when i
   wallMs += 1000
   await busy.node.set('device_state', 'PJSIP/kept', 'INUSE')
   // Each change makes two events, of 200,000.
-  for (let change = 0; change < 99_999; change += 1)
+  for (let change = 0; change < 99_999; change += 1) {
     void busy.node.set('device_state', 'PJSIP/busy', change % 2 ? 'INUSE' : 'BUSY')
+  }
   expect(await busy.client.history('device_state', 'PJSIP/old')).toMatchObject({
     events: [],
     since: '2030-01-01T00:00:00.000Z',

@@ -37,6 +37,7 @@ test('other names stay as they are written', () => {
     'custom',
     '100',
     'park:701@default',
-  ])
+  ]) {
     expect(deviceName(name)).toBe(name)
+  }
 })

@@ -28,10 +28,12 @@ test('a dialplan gets an empty body for each error, and a program gets the reaso
     })
     return [response.status, await response.text()]
   }
-  for (const path of ['/where/PJSIP/101', '/db/desk/104'])
+  for (const path of ['/where/PJSIP/101', '/db/desk/104']) {
     expect(await ask(path, 'wrong'), path).toEqual([401, ''])
-  for (const path of ['/where/PJSIP/101?ringing=maybe', '/where/%', '/db/%'])
+  }
+  for (const path of ['/where/PJSIP/101?ringing=maybe', '/where/%', '/db/%']) {
     expect(await ask(path, token), path).toEqual([400, ''])
+  }
   expect(await ask('/where/PJSIP/101', 'wrong', 'application/json')).toEqual([
     401,
     expect.stringContaining('give the token'),

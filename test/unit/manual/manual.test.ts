@@ -134,8 +134,9 @@ test('the presence program is the one that runs on three servers in e2e/library/
 test('the alert rules are accepted by Prometheus, name metrics that exist, and fire', (t) => {
   if (!has('promtool')) return t.skip()
   const rules = example('monitoring.md', 'alert:')
-  for (const name of rules.match(/lampfield_\w+/g)!)
+  for (const name of rules.match(/lampfield_\w+/g)!) {
     expect(read('src/manual/reference/metrics.md')).toContain(`\`${name}\``)
+  }
   const series = Object.entries({
     'up{job="lampfield",instance="down"}': 0,
     'up{job="lampfield",instance="well"}': 1,

@@ -194,13 +194,14 @@ const isPublic = (member: ts.NamedDeclaration): boolean =>
 
 function describe(declaration: Declaration, index: number, all: readonly Declaration[]): string[] {
   const title = isOverload(declaration, index, all) ? '' : `### ${code(declaration.name.text)}`
-  if (!ts.isClassDeclaration(declaration) && !ts.isInterfaceDeclaration(declaration))
+  if (!ts.isClassDeclaration(declaration) && !ts.isInterfaceDeclaration(declaration)) {
     return [
       title,
       wrap(code(signatureOf(declaration))),
       wrap(commentOf(declaration)),
       alternativesOf(declaration).join('\n'),
     ]
+  }
   const members = [...declaration.members].filter(isCallable).filter(isPublic)
   const head = declaration
     .getSourceFile()

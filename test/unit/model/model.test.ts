@@ -36,10 +36,11 @@ test('device states are combined as in Asterisk: pairs in both orders, three sta
   for (const [row, a] of deviceStates.entries()) {
     for (const [column, b] of deviceStates.entries()) {
       expect([a, b, combineDeviceStates([a, b])]).toEqual([a, b, pairs[row]![column]])
-      for (const c of deviceStates)
+      for (const c of deviceStates) {
         expect(combineDeviceStates([combineDeviceStates([a, b]), c])).toBe(
           combineDeviceStates([c, a, b]),
         )
+      }
     }
   }
   expect(combineDeviceStates([])).toBe('INVALID')
@@ -56,8 +57,9 @@ test('all reducers depend on the entries alone', () => {
     (random) => ({ newMessages: count(random), oldMessages: count(random) }),
     { seed: 3 },
   )
-  for (const reducer of [sumReducer, maxReducer, minReducer])
+  for (const reducer of [sumReducer, maxReducer, minReducer]) {
     assertReducerLaws(reducer, (random) => random() * 10, { seed: 4 })
+  }
 })
 
 test('of mailboxes that were reported for the first time, the one with waiting messages counts', () => {
@@ -81,20 +83,23 @@ test('a hint shows what its devices are doing, and a device without a state chan
 })
 
 test('blanks that were pasted with a mailbox are no part of it', () => {
-  for (const pasted of ['100 ', ' 100@default', '\t100@default\r\n', '\u00a0100\u200b'])
+  for (const pasted of ['100 ', ' 100@default', '\t100@default\r\n', '\u00a0100\u200b']) {
     expect(parseMailbox(pasted)).toBe('100@default')
+  }
   expect(parseMailbox(' front desk@office ')).toBe('front desk@office')
   for (const wrong of [' ', '100@ ']) expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
 })
 
 test('names are checked where they enter', () => {
   expect(parseEntityId(' 02:AB:00:00:00:01 ')).toBe('02:ab:00:00:00:01')
-  for (const wrong of ['02:ab', '00:00:00:00:00:00', '02:ab:00:00:00:01:02', ''])
+  for (const wrong of ['02:ab', '00:00:00:00:00:00', '02:ab:00:00:00:01:02', '']) {
     expect(() => parseEntityId(wrong)).toThrow(/entity ID/)
+  }
   expect(parseMailbox('100')).toBe('100@default')
   expect(parseMailbox('alice@example.com@default')).toBe('alice@example.com@default')
-  for (const wrong of ['', '1@', '@default', 'a\nb', '1'.repeat(80)])
+  for (const wrong of ['', '1@', '@default', 'a\nb', '1'.repeat(80)]) {
     expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
+  }
   expect(
     [
       nameFault('PJSIP/Zoë'),

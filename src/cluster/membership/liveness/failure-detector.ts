@@ -198,8 +198,9 @@ export class FailureDetector implements Surroundings {
     // stream.
     const heartbeatGapMs = Math.max(this.timeoutsOf(health).quietMs, 3 * health.intervalMs)
     const isStreamLost = now - roundTripMs > link.heartbeatAt + heartbeatGapMs
-    if (isLive(health) && isStreamLost)
+    if (isLive(health) && isStreamLost) {
       this.#events.emit({ type: 'connection-dead', peer: member.peer })
+    }
   }
 
   /** A neighbour sent a message of its own. */

@@ -134,8 +134,9 @@ export class SyncScheduler {
       const link = member?.health.link
       const progressAt = Math.max(beganAt, member?.sync.partAt ?? beganAt)
       // A near peer does not wait long for a far one, which can take minutes.
-      if (link === undefined || link.isNear || !this.#isFar(peer))
+      if (link === undefined || link.isNear || !this.#isFar(peer)) {
         return now < progressAt + nearProgressMs
+      }
 
       // On a slow link one part takes long, and its bytes show the progress.
       const silentMs = Math.min(now - progressAt, detector.silentMsOf(link))

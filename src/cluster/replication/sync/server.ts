@@ -37,8 +37,9 @@ export class SyncServer {
     const { memberlist, receiver } = this.#parts
     const request = SyncRequest.decode(data)
     const asker = memberlist.getOrAdd(peer)
-    if (request.heartbeat.peer === peer)
+    if (request.heartbeat.peer === peer) {
       receiver.receiveHead(asker, request.heartbeat, { from: peer })
+    }
 
     return this.#response(asker, request, this.#compareLasting(asker, request))
   }
@@ -70,8 +71,9 @@ export class SyncServer {
     this.#parts.gossip.signHead()
     yield SyncResponse.encode(this.#header(asker, request, lasting))
     for (const part of lasting.parts) yield packed(part)
-    for (const message of this.#missingUpdates(asker, request))
+    for (const message of this.#missingUpdates(asker, request)) {
       yield packed(PassedOn.encode(message))
+    }
   }
 
   #header(asker: OtherMember, request: SyncRequest, lasting: LastingAnswer): SyncResponse {
@@ -99,8 +101,9 @@ export class SyncServer {
 
     // The own feed is always included, because its head is a heartbeat.
     const own = memberlist.self.feed
-    for (const message of own.since(lengths.get(own.peer) ?? 0))
+    for (const message of own.since(lengths.get(own.peer) ?? 0)) {
       yield { ...message, ageMs: undefined }
+    }
 
     for (const member of memberlist.others()) {
       const { feed, peer } = member

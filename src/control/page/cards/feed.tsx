@@ -54,9 +54,10 @@ function partsOf(event: StreamedEvent): Findable {
 }
 
 function sentenceOf(event: StreamedEvent): JSX.Element {
-  if (event.type === 'alarm')
+  if (event.type === 'alarm') {
     return <span>{`${event.phase === 'over' ? 'Alarm cleared' : 'Alarm'}: ${event.sentence}`}</span>
-  if (event.type === 'member')
+  }
+  if (event.type === 'member') {
     return (
       <span data-tone={event.to === 'dead' ? 'bad' : undefined}>
         <b>
@@ -65,6 +66,7 @@ function sentenceOf(event: StreamedEvent): JSX.Element {
         {event.to === 'left' ? 'has left' : `is ${statusText(event.to, event.reason)}`}
       </span>
     )
+  }
 
   const { names, server, state } = partsOf(event)
   return (

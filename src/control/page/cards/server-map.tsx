@@ -22,8 +22,13 @@ export function ServerMap({
 }): JSX.Element | null {
   const live = members.filter(isHere)
   const dead = members.filter(({ status }) => status === 'dead')
-  if (live.length + dead.length < 2 || live.length > mapServersMax || dead.length >= mapServersMax)
+  if (
+    live.length + dead.length < 2 ||
+    live.length > mapServersMax ||
+    dead.length >= mapServersMax
+  ) {
     return null
+  }
   const height = Math.max(live.length > 2 ? 70 + 16 * live.length : 56, 46 * dead.length + 10)
   const centre = dead.length > 0 ? 120 : 170
   const places = live.map((member, index): Place => {

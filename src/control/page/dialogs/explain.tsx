@@ -83,8 +83,9 @@ function Timeline({
   const parts = [
     { from: start, state: changes[0]?.before ?? (changes.length === 0 ? state : null) },
   ]
-  for (const { timestamp, after } of changes)
+  for (const { timestamp, after } of changes) {
     parts.push({ from: Date.parse(timestamp), state: after })
+  }
   const reports = events
     .filter((event) => event.type === 'entry')
     .reverse()

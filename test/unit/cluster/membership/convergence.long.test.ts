@@ -21,12 +21,13 @@ const start = (server: VirtualServer): Promise<void> =>
 /** The lamps that go out from now on. */
 function lossesOf(servers: readonly VirtualServer[]): string[] {
   const losses: string[] = []
-  for (const { node, name } of servers)
+  for (const { node, name } of servers) {
     node.addEventListener(
       'change',
       ({ detail }) =>
         void (detail.after === undefined && losses.push(`${name} lost ${detail.key}`)),
     )
+  }
   return losses
 }
 
@@ -39,9 +40,11 @@ async function startGraph(
   const cluster = new VirtualCluster({ seed: 1 })
   cluster.hub.isForwarding = isForwarding
   const names = namesOf(1, count)
-  for (const [a, from] of names.entries())
-    for (const [b, to] of names.entries())
+  for (const [a, from] of names.entries()) {
+    for (const [b, to] of names.entries()) {
       if (!isEdge(Math.min(a, b), Math.max(a, b))) cluster.hub.firewall(from, to)
+    }
+  }
   for (const server of await cluster.add(count)) void light(server)
   return cluster
 }
@@ -67,11 +70,12 @@ test.for([7, 18])(
     const [here, there] = [namesOf(1, size), namesOf(size + 1, 2 * size)]
     const line = cluster.hub.line(there)
     line.isOut = true
-    for (const a of here)
+    for (const a of here) {
       for (const b of there) {
         if (a !== here[0] || b !== there[0]) cluster.hub.firewall(b, a)
         cluster.hub.firewall(a, b)
       }
+    }
     await cluster.add(size)
     await cluster.add(1, { peers: ['server1'] })
     await cluster.add(size - 1)
@@ -112,8 +116,9 @@ test.for<[string, number, (a: number, b: number) => boolean]>([
     await cluster.pass(5000)
     const losses = lossesOf(servers)
     const statuses = new Set<string>()
-    for (const { node } of servers)
+    for (const { node } of servers) {
       node.addEventListener('member', ({ detail }) => statuses.add(detail.to))
+    }
     const last = servers.at(-1)!
     void last.node.set('device_state', last.name, 'RINGING')
     await cluster.pass(30_000)
@@ -167,8 +172,9 @@ test.for([8, 25])(
       const state = round % 2 === 0 ? 'RINGING' : 'INUSE'
       void branches[0].node.set('device_state', branches[0].name, state)
       await cluster.pass(200)
-      for (const { node } of cluster.servers)
+      for (const { node } of cluster.servers) {
         expect(node.get('device_state', branches[0].name)).toBe(state)
+      }
       await cluster.pass(1300)
     }
     expect(losses).toEqual([])
@@ -285,8 +291,9 @@ test('invariant 5: the states of a dead branch end after 15 s, although a neighb
   await cluster.pass(1000)
   await offices[1].stop({ returnMs: 60_000 })
   await cluster.pass(14_500)
-  for (const viewer of [offices[0], branches[1]])
+  for (const viewer of [offices[0], branches[1]]) {
     expect([shows(viewer, branches[0]), shows(viewer, offices[1])]).toEqual([false, true])
+  }
 })
 
 test('a server that restarts during the planned restart of another one has the states of that one when it has joined', async () => {
@@ -314,11 +321,12 @@ test.for([
     await cluster.add(1)
     const [busy] = (await cluster.add(1, { peers: ['server1'] })) as Servers
     await cluster.pass(5000)
-    for (let count = 0; count < changes; count += 1)
+    for (let count = 0; count < changes; count += 1) {
       cluster.clock.after(
         20 * count,
         () => void busy.node.set('device_state', busy.name, count % 2 === 0 ? 'RINGING' : 'INUSE'),
       )
+    }
     const [joiner] = (await cluster.add(1, { peers: ['server1'] })) as Servers
     await within(cluster, () => joiner.node.hasJoined(), 10_000, 5)
     expect(shows(joiner, busy)).toBe(true)
@@ -377,8 +385,9 @@ test('a partition of days heals, although only one side can dial, and has the ad
   line.isOut = true
   await cluster.pass(2 * 86_400_000)
   // Each side knows that it misses the other.
-  for (const { node } of [office, branches[0]])
+  for (const { node } of [office, branches[0]]) {
     expect((await cluster.letRun(node.check())).agreed).toBe(false)
+  }
   for (const server of [office, ...branches]) {
     server.kill()
     await start(server)

@@ -92,8 +92,9 @@ test('a standby that loses power is listed as dead, with an event and an alarm, 
   })
   standby.kill({ power: true })
   await cluster.pass(10_000)
-  for (const seen of events)
+  for (const seen of events) {
     expect(seen.splice(0)).toEqual(['server4 dead', 'partner-missing begun'])
+  }
   expect(listOf(x)).toContain('server4 dead standby')
   // A server that has never met the standby misses it too.
   await y.stop()

@@ -139,8 +139,9 @@ class Station {
 
   async ask(peer: string, question: string): Promise<string[]> {
     const parts: string[] = []
-    for await (const part of this.network.request(peer, Buffer.from(question)))
+    for await (const part of this.network.request(peer, Buffer.from(question))) {
       parts.push(Buffer.from(part).toString())
+    }
     return parts
   }
 
@@ -243,8 +244,9 @@ describe.each([
     await connect(a, b)
     await connect(c, b)
     await deliver(b, 'to all', [a, c])
-    for (const { messages } of [a, c])
+    for (const { messages } of [a, c]) {
       expect(new Set(messages.map(({ neighbour }) => neighbour))).toEqual(new Set([b.peer]))
+    }
     expect(b.messages).toEqual([])
   })
 
@@ -296,8 +298,9 @@ describe.each([
       await settled(far.network.dial([await medium.overLine(a.network.addresses()[0]!)])),
     ).toBe(a.peer)
     await happens(() => far.connects.length > 0 && a.connects.length > 0)
-    for (const { handshakesMs } of [a, far])
+    for (const { handshakesMs } of [a, far]) {
       expect(handshakesMs[0]).toBeGreaterThan(4 * line.roundTripMs)
+    }
     far.network.greet!(a.peer)
     await happens(() => far.roundTripsMs.length > 0)
     expect(far.roundTripsMs[0]).toBeGreaterThan(0.9 * line.roundTripMs)
@@ -320,8 +323,9 @@ describe.each([
     await b.network.stop()
     // A host that failed as well refuses nothing, which the virtual network decides by chance.
     let isRefused = false
-    for (let attempt = 0; attempt < 50 && !isRefused; attempt += 1)
+    for (let attempt = 0; attempt < 50 && !isRefused; attempt += 1) {
       isRefused = await a.network.isRefused(address!)
+    }
     expect(isRefused).toBe(true)
   })
 })

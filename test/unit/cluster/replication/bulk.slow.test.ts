@@ -22,8 +22,9 @@ const valuesOf = (count: number): [key: string, value: string][] =>
 async function write({ cluster, node }: VirtualServer, values: readonly [string, string][]) {
   const beganAt = cluster.clock.now()
   for (let first = 0; first < values.length; first += 500) {
-    for (const [key, value] of values.slice(first, first + 500))
+    for (const [key, value] of values.slice(first, first + 500)) {
       void node.set('shared_db', key, value)
+    }
     await cluster.pass(5)
     await cluster.letRun(node.drain())
   }

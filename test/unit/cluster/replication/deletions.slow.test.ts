@@ -232,11 +232,13 @@ test.for(['0.3', '0.4', '0.5', '0.6'] as const)(
     old.release = await libraryOf(release)
     await old.start()
     const counts = { newMessages: 1, oldMessages: 0 }
-    for (let number = 0; number < 900; number += 1)
+    for (let number = 0; number < 900; number += 1) {
       void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
+    }
     // All servers report this one for the first time.
-    for (const [newMessages, { node }] of [old, b, a].entries())
+    for (const [newMessages, { node }] of [old, b, a].entries()) {
       void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
+    }
     await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
     await cluster.pass(2000)
     await b.stop()

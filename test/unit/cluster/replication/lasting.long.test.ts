@@ -25,14 +25,16 @@ test('night mode and waiting messages outlive the server that set them, without 
   void a!.node.set('mwi', mailbox, counts(2))
   await cluster.pass(1000)
   const changes: unknown[] = []
-  for (const { node } of [b!, c!])
+  for (const { node } of [b!, c!]) {
     node.addEventListener('change', ({ detail }) => changes.push(detail))
+  }
   a!.kill()
   await cluster.pass(10_000)
   const [d] = await cluster.add(1, { latestDevices: ['Custom:night*'] })
   await cluster.pass(3000)
-  for (const server of [b!, c!, d!])
+  for (const server of [b!, c!, d!]) {
     expect([nightOf(server), messagesOf(server)]).toEqual(['INUSE', 2])
+  }
   expect(changes).toEqual([])
   // Also in the lists of a server that never met the dead one.
   expect([...d!.node.entries('mwi')]).toEqual([
@@ -44,8 +46,9 @@ test('night mode and waiting messages outlive the server that set them, without 
   await cluster.pass(3000)
   await a!.start()
   await cluster.pass(10_000)
-  for (const server of cluster.servers)
+  for (const server of cluster.servers) {
     expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 0])
+  }
 })
 
 test.each([0, 600_000, -600_000])(
@@ -63,8 +66,9 @@ test.each([0, 600_000, -600_000])(
     await cluster.pass(1000)
     cluster.hub.heal()
     await cluster.pass(15_000)
-    for (const server of [a!, b!, c!])
+    for (const server of [a!, b!, c!]) {
       expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 0])
+    }
   },
 )
 
@@ -81,8 +85,9 @@ test('when all servers restart, each one knows the newest values at once, also t
   expect([nightOf(b!), messagesOf(b!)]).toEqual(['NOT_INUSE', 3])
   await c!.start()
   await cluster.pass(20_000)
-  for (const server of [b!, c!])
+  for (const server of [b!, c!]) {
     expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 3])
+  }
 })
 
 test('a lasting value can be unset on any server, and does not return with one that was away', async () => {

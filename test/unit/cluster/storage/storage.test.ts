@@ -103,8 +103,9 @@ test.runIf(has('root', 'mount'))(
       writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
       // LevelDB has some room in the last block of its log.
       const fill = async (): Promise<void> => {
-        for (let number = 0; number < 100; number += 1)
+        for (let number = 0; number < 100; number += 1) {
           await node.set('device_state', `Custom:${number}${'x'.repeat(400)}`, 'INUSE')
+        }
       }
       await expect(fill()).rejects.toMatchObject({ code: 'not-kept' })
       await node.set('device_state', 'Custom:late', 'BUSY').catch(() => {})

@@ -105,11 +105,13 @@ function history(seed: number, { forgets = false, hasOldNodes = false } = {}) {
       for (const write of other.heard) heard.add(write)
       for (const version of other.lost) lost.add(version)
     } else if (action < 0.93) replicas[index] = start(index + 1, step)
-    else if (forgets)
+    else if (forgets) {
       merge(state, { versions: [], ranges: [state.surplus(pick([0, 1])) ?? []].flat() })
+    }
     const held = keys.flatMap((name) => state.get(name))
-    for (const version of before)
+    for (const version of before) {
       if (version.kind === 'value' && !held.includes(version)) lost.add(version)
+    }
   }
   return replicas
 }
@@ -119,9 +121,11 @@ const seeds = Array.from({ length: 300 }, (_, index) => index + 1)
 test.for([false, true])(
   'each replica has what a model has that forgets nothing (with earlier releases: %s)',
   (hasOldNodes) => {
-    for (const seed of seeds)
-      for (const { state, heard } of history(seed, { hasOldNodes }))
+    for (const seed of seeds) {
+      for (const { state, heard } of history(seed, { hasOldNodes })) {
         expect(valuesOf(state), `seed ${seed}`).toEqual(keys.map((key) => newestOf(heard, key)))
+      }
+    }
   },
 )
 
@@ -156,8 +160,9 @@ test('invariants 12 and 13: with forgotten deletions it differs only by older wr
     expect(contentOf(join(states[0]!, states[1]!)), `seed ${seed}`).toEqual(
       contentOf(join(states[1]!, states[0]!)),
     )
-    for (let round = 0; round < 2; round += 1)
+    for (let round = 0; round < 2; round += 1) {
       for (const to of states) for (const from of states) merge(to, deltaOf(from, to))
+    }
     expect(states.map(contentOf), `seed ${seed}`).toEqual(states.map(() => contentOf(states[0]!)))
   }
   expect(differences).toBeGreaterThan(0)
