@@ -40,6 +40,13 @@ const config: ViteUserConfig = defineConfig({
     hookTimeout: 300_000,
     expect: { poll: { timeout: 60_000 } },
     maxWorkers: 2,
+    coverage: {
+      include: ['src/**/*.ts'],
+      exclude: ['src/control/page', 'src/packaging'],
+      reportsDirectory: '.coverage',
+      reporter: ['text-summary', 'html', 'json'],
+      reportOnFailure: true,
+    },
     sequence: { sequencer: LargestFirst },
     projects: [
       {

@@ -1,6 +1,6 @@
-/** The merge of lasting values, against a model that forgets nothing. A failure names its seed. */
-import { entityIdOf, seededRandom } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+/** The laws of the CRDT of lasting values, and its comparison with a model that forgets nothing. */
+import { entityIdOf } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
 import { fanOut, type Delta } from '../../../../src/model/crdt/buckets.ts'
 import { Registers } from '../../../../src/model/crdt/registers.ts'
 import {
@@ -10,6 +10,7 @@ import {
   type Dot,
   type Version,
 } from '../../../../src/model/crdt/version.ts'
+import { fc, type ValueOf } from '../../../support/properties.ts'
 
 const keys = ['a', 'b', 'c', 'd']
 type Write = readonly [key: string, version: Version]
@@ -61,128 +62,214 @@ function newestOf(heard: ReadonlySet<Write>, key: string): string[] {
   return [...new Set(textsOf(values.length > 0 ? values : last))]
 }
 
-/** Three replicas write with wrong clocks, merge, and lose their disks. */
-function history(seed: number, { forgets = false, hasOldNodes = false } = {}) {
-  const random = seededRandom(seed)
-  const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)]!
-  const start = (number: number, run: number) => {
-    const entity = entityIdOf(number)
-    // `lost` has the versions that it has seen lose, or has been told so of.
-    return {
-      entity,
-      writer: `${digitsOf(entity)}${run}`,
-      serial: 0,
-      state: new Registers(),
-      heard: new Set<Write>(),
-      lost: new Set<Version>(),
-    }
-  }
-  const replicas = [1, 2, 3].map((number) => start(number, 0))
-  for (let step = 1; step <= 60; step += 1) {
-    const [index, other, key, action] = [
-      Math.floor(3 * random()),
-      pick(replicas),
-      pick(keys),
-      random(),
-    ]
-    const replica = replicas[index]!
-    const { state, heard, lost } = replica
-    const before = [state, ...(action >= 0.6 && action < 0.9 ? [other.state] : [])].flatMap(
-      (each) => keys.flatMap((name) => each.get(name)),
-    )
-    if (action < 0.6) {
-      const value = pick([null, null, 'x', 'y', `v${step}`])
-      const time = Math.max(state.horizon + 1, Math.floor(step / 4 + 6 * random()))
-      const isOld = hasOldNodes && random() < 0.3
-      if (!isOld && value !== null) replica.serial += 1
-      const dot = { writer: replica.writer, serial: value === null ? 0 : replica.serial }
-      const version = written(key, replica.entity, value, time, isOld ? undefined : dot)
-      heard.add([key, version])
-      before.push(version)
-      state.add(key, version)
-    } else if (action < 0.9) {
-      merge(state, deltaOf(other.state, state))
-      for (const write of other.heard) heard.add(write)
-      for (const version of other.lost) lost.add(version)
-    } else if (action < 0.93) replicas[index] = start(index + 1, step)
-    else if (forgets) {
-      merge(state, { versions: [], ranges: [state.surplus(pick([0, 1])) ?? []].flat() })
-    }
-    const held = keys.flatMap((name) => state.get(name))
-    for (const version of before) {
-      if (version.kind === 'value' && !held.includes(version)) lost.add(version)
-    }
-  }
-  return replicas
-}
-
-const seeds = Array.from({ length: 300 }, (_, index) => index + 1)
-
-test.for([false, true])(
-  'each replica has what a model has that forgets nothing (with earlier releases: %s)',
-  (hasOldNodes) => {
-    for (const seed of seeds) {
-      for (const { state, heard } of history(seed, { hasOldNodes })) {
-        expect(valuesOf(state), `seed ${seed}`).toEqual(keys.map((key) => newestOf(heard, key)))
-      }
-    }
+const replicaIndex = fc.nat(2)
+const anyWrite = fc.record({
+  kind: fc.constant('write'),
+  at: replicaIndex,
+  key: fc.constantFrom(...keys),
+  value: fc.oneof(fc.constant(null), fc.constantFrom('x', 'y'), fc.nat(99).map(String)),
+  clockAhead: fc.nat(6),
+  isOfEarlierRelease: fc.boolean(),
+})
+const anyStep = fc.oneof(
+  { weight: 20, arbitrary: anyWrite },
+  {
+    weight: 10,
+    arbitrary: fc.record({ kind: fc.constant('sync'), at: replicaIndex, from: replicaIndex }),
   },
+  {
+    weight: 2,
+    arbitrary: fc.record({ kind: fc.constant('prune'), at: replicaIndex, keep: fc.nat(1) }),
+  },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant('lose disk'), at: replicaIndex }) },
 )
 
-test('the merge is commutative, idempotent and associative', () => {
-  for (const seed of seeds) {
-    const [a, b, c] = history(seed).map(({ state }) => state) as [Registers, Registers, Registers]
-    expect(contentOf(join(a, b)), `seed ${seed}`).toEqual(contentOf(join(b, a)))
-    expect(contentOf(merge(join(a), deltaOf(a))), `seed ${seed}`).toEqual(contentOf(a))
-    expect(contentOf(join(join(a, b), c)), `seed ${seed}`).toEqual(contentOf(join(a, join(b, c))))
-  }
-})
+class Replica {
+  readonly state = new Registers()
+  /** All writes that it has heard of. */
+  readonly heard = new Set<Write>()
+  /** The values that it has seen lose, or of which another replica has told it so. */
+  readonly lost = new Set<Version>()
+  readonly #entity: string
+  readonly #writer: string
+  #serial = 0
 
-test('invariants 12 and 13: with forgotten deletions it differs only by older writes that were never seen to lose', () => {
-  let differences = 0
-  for (const seed of seeds) {
-    const replicas = history(seed, { forgets: true })
-    for (const { state, heard, lost } of replicas) {
-      for (const key of keys) {
-        const [held, newest] = [state.get(key), newestOf(heard, key)]
-        expect(
-          held.filter((version) => lost.has(version)),
-          `seed ${seed}`,
-        ).toEqual([])
-        if (textsOf(held).join() === newest.join()) continue
-        const [time, value] = newest[0]!.split(' ')
-        expect([value, Number(time) <= state.horizon], `seed ${seed}`).toEqual(['null', true])
-        differences += held.length
+  constructor(index: number, run: number) {
+    this.#entity = entityIdOf(index + 1)
+    this.#writer = `${digitsOf(this.#entity)}${run}`
+  }
+
+  write(
+    { key, value, clockAhead, isOfEarlierRelease }: ValueOf<typeof anyWrite>,
+    now: number,
+  ): void {
+    if (!isOfEarlierRelease && value !== null) this.#serial += 1
+    const dot = { writer: this.#writer, serial: value === null ? 0 : this.#serial }
+    const time = Math.max(this.state.horizon + 1, now + clockAhead)
+    const version = written(key, this.#entity, value, time, isOfEarlierRelease ? undefined : dot)
+
+    this.heard.add([key, version])
+    this.#merge({ versions: [[key, [version]]], ranges: [] }, [version])
+  }
+
+  syncFrom(other: Replica): void {
+    for (const write of other.heard) this.heard.add(write)
+    for (const version of other.lost) this.lost.add(version)
+    this.#merge(deltaOf(other.state, this.state), other.#versions())
+  }
+
+  pruneTombstones(keep: number): void {
+    this.#merge({ versions: [], ranges: [this.state.surplus(keep) ?? []].flat() }, [])
+  }
+
+  #merge(delta: Delta, offered: readonly Version[]): void {
+    const rivals = [...this.#versions(), ...offered]
+    merge(this.state, delta)
+
+    const winners = this.#versions()
+    for (const version of rivals) {
+      if (version.kind === 'value' && !winners.includes(version)) this.lost.add(version)
+    }
+  }
+
+  #versions(): Version[] {
+    return keys.flatMap((key) => this.state.get(key))
+  }
+}
+
+type Three = [Replica, Replica, Replica]
+
+/** Checks three replicas after they have written with wrong clocks, synced, and lost disks. */
+function afterAnyHistory(
+  check: (...replicas: Three) => void,
+  { prunes = false, hasEarlierReleases = false } = {},
+): void {
+  const property = fc.property(fc.array(anyStep, { maxLength: 120, size: 'max' }), (steps) => {
+    const replicas = [0, 1, 2].map((index) => new Replica(index, 0)) as Three
+
+    for (const [number, step] of steps.entries()) {
+      const replica = replicas[step.at]!
+      switch (step.kind) {
+        case 'write': {
+          const isOfEarlierRelease = hasEarlierReleases && step.isOfEarlierRelease
+          replica.write({ ...step, isOfEarlierRelease }, Math.floor(number / 4))
+          break
+        }
+        case 'sync':
+          replica.syncFrom(replicas[step.from]!)
+          break
+        case 'prune':
+          if (prunes) replica.pruneTombstones(step.keep)
+          break
+        case 'lose disk':
+          replicas[step.at] = new Replica(step.at, number + 1)
       }
     }
-    // In any order, two rounds of syncs make all replicas equal.
-    const states = replicas.map(({ state }) => state)
-    expect(contentOf(join(states[0]!, states[1]!)), `seed ${seed}`).toEqual(
-      contentOf(join(states[1]!, states[0]!)),
+    check(...replicas)
+  })
+  fc.assert(property, { numRuns: 300 })
+}
+
+function expectCommutative({ state: a }: Replica, { state: b }: Replica): void {
+  expect(contentOf(join(a, b))).toEqual(contentOf(join(b, a)))
+}
+
+describe('the merge of registers', () => {
+  test('is commutative', () => {
+    afterAnyHistory(expectCommutative)
+  })
+
+  test('is associative', () => {
+    afterAnyHistory(({ state: a }, { state: b }, { state: c }) => {
+      expect(contentOf(join(join(a, b), c))).toEqual(contentOf(join(a, join(b, c))))
+    })
+  })
+
+  test('is idempotent', () => {
+    afterAnyHistory(({ state }) => {
+      expect(contentOf(merge(join(state), deltaOf(state)))).toEqual(contentOf(state))
+    })
+  })
+
+  test.for([false, true])(
+    'keeps the newest writes (with earlier releases: %s)',
+    (hasEarlierReleases) => {
+      const check = (...replicas: Three): void => {
+        for (const { state, heard } of replicas) {
+          expect(valuesOf(state)).toEqual(keys.map((key) => newestOf(heard, key)))
+        }
+      }
+      afterAnyHistory(check, { hasEarlierReleases })
+    },
+  )
+
+  test('brings a retired version with its replacement, even one written during the sync', () => {
+    const write = (state: Registers, key: string, serial: number): boolean =>
+      state.add(key, written(key, entityIdOf(1), 'x', serial, { writer: 'writer', serial }))
+    const from = new Registers()
+    for (const [serial, key] of ['a', 'b'].entries()) write(from, key, serial + 1)
+    const to = join(from)
+    write(from, 'a', 3)
+    const { mark } = from.buckets
+    const groups = [...from.buckets.groupSums.keys()].filter(
+      (group) => from.buckets.groupSums[group] !== to.buckets.groupSums[group],
     )
-    for (let round = 0; round < 2; round += 1) {
-      for (const to of states) for (const from of states) merge(to, deltaOf(from, to))
-    }
-    expect(states.map(contentOf), `seed ${seed}`).toEqual(states.map(() => contentOf(states[0]!)))
-  }
-  expect(differences).toBeGreaterThan(0)
+    write(from, 'b', 4)
+    merge(
+      to,
+      from.buckets.delta(
+        new Map(groups.map((group) => [group, to.buckets.bucketSums(group)])),
+        mark,
+      ),
+    )
+    expect(contentOf(to)).toEqual(contentOf(from))
+  })
 })
 
-test('a retired version comes with the one that replaced it, also if that happens between the two requests of a sync', () => {
-  const write = (state: Registers, key: string, serial: number): boolean =>
-    state.add(key, written(key, entityIdOf(1), 'x', serial, { writer: 'writer', serial }))
-  const from = new Registers()
-  for (const [serial, key] of ['a', 'b'].entries()) write(from, key, serial + 1)
-  const to = join(from)
-  write(from, 'a', 3)
-  const { mark } = from.buckets
-  const groups = [...from.buckets.groupSums.keys()].filter(
-    (group) => from.buckets.groupSums[group] !== to.buckets.groupSums[group],
-  )
-  write(from, 'b', 4)
-  merge(
-    to,
-    from.buckets.delta(new Map(groups.map((group) => [group, to.buckets.bucketSums(group)])), mark),
-  )
-  expect(contentOf(to)).toEqual(contentOf(from))
+describe('the merge of registers whose tombstones are pruned', () => {
+  const afterPruning = (check: (...replicas: Three) => void) =>
+    afterAnyHistory(check, { prunes: true })
+
+  test('is commutative', () => {
+    afterPruning(expectCommutative)
+  })
+
+  test('converges after two rounds of syncs', () => {
+    afterPruning((...replicas) => {
+      for (const to of [...replicas, ...replicas]) {
+        for (const from of replicas) to.syncFrom(from)
+      }
+
+      const [first, ...others] = replicas.map(({ state }) => contentOf(state))
+      expect(others).toEqual([first, first])
+    })
+  })
+
+  test('never restores a value that was seen to lose (invariant 12)', () => {
+    afterPruning((...replicas) => {
+      for (const { state, lost } of replicas) {
+        const held = keys.flatMap((key) => state.get(key))
+        expect(held.filter((version) => lost.has(version))).toEqual([])
+      }
+    })
+  })
+
+  test('keeps the newest write, unless that is a pruned tombstone (invariant 13)', () => {
+    let olderWrites = 0
+    afterPruning((...replicas) => {
+      for (const { state, heard } of replicas) {
+        for (const key of keys) {
+          const newest = newestOf(heard, key)
+          if (textsOf(state.get(key)).join() === newest.join()) continue
+
+          const [time, value] = newest[0]!.split(' ')
+          expect(value).toBe('null')
+          expect(Number(time)).toBeLessThanOrEqual(state.horizon)
+          olderWrites += state.get(key).length
+        }
+      }
+    })
+
+    expect(olderWrites, 'the histories must reach this case').toBeGreaterThan(0)
+  })
 })

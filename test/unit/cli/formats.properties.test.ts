@@ -1,0 +1,63 @@
+/** What one command writes, another one reads back. */
+import { describe, expect, test } from 'vitest'
+import { csvOf } from '../../../src/cli/import/csv.ts'
+import { rowsOf } from '../../../src/cli/import/formats.ts'
+import { lineOf, readInvitation } from '../../../src/cli/join/invitation.ts'
+import { decodeText } from '../../../src/control/text-file.ts'
+import { fc, optional, printable } from '../../support/properties.ts'
+import { sharedKey, sharedValue } from '../../support/shared-values.ts'
+
+describe('an invitation', () => {
+  const name = printable.filter((text) => text !== '')
+  const invitations = fc.record({
+    cluster: name,
+    keys: fc.array(fc.uint8Array({ minLength: 32, maxLength: 32 }), { minLength: 1, maxLength: 8 }),
+    peers: fc.array(name),
+    latest: fc.array(name),
+  })
+
+  test('round-trips, wherever a mail program wraps it', () => {
+    const breaks = fc.constantFrom('', '\n', '\r\n\t', '\n> ', '=\r\n')
+
+    fc.assert(
+      fc.property(
+        invitations,
+        fc.integer({ min: 1, max: 80 }),
+        breaks,
+        (invitation, width, end) => {
+          const wrapped = lineOf(invitation).replaceAll(new RegExp(`.{${width}}`, 'g'), `$&${end}`)
+          expect(readInvitation(wrapped)).toEqual(invitation)
+        },
+      ),
+    )
+  })
+
+  test('is refused if any character is lost', () => {
+    fc.assert(
+      fc.property(invitations.map(lineOf), fc.nat(), (line, place) => {
+        const rest = [...line].toSpliced(place % line.length, 1).join('')
+        expect(() => readInvitation(rest)).toThrow('nothing was changed')
+      }),
+    )
+  })
+})
+
+describe('exported values', () => {
+  const value = fc.record({
+    key: sharedKey,
+    value: fc.oneof(sharedValue, printable),
+    expiresAt: optional(fc.integer({ min: Date.UTC(2020), max: Date.UTC(2200) })),
+  })
+
+  test.for<[string, typeof csvOf]>([
+    ['CSV', csvOf],
+    ['JSON', (values) => JSON.stringify(values, undefined, 2)],
+  ])('are imported unchanged from %s', ([, write]) => {
+    fc.assert(
+      fc.property(fc.array(value), (values) => {
+        const rows = rowsOf(decodeText(Buffer.from(write(values))).text)
+        expect(rows.map(({ line, ...row }) => row)).toEqual(values)
+      }),
+    )
+  })
+})

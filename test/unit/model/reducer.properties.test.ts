@@ -1,0 +1,61 @@
+import { describe, expect, test } from 'vitest'
+import { defineChannel } from '../../../src/model/channel.ts'
+import { ClusterState } from '../../../src/model/cluster-state.ts'
+import { deviceStates } from '../../../src/model/device-state.ts'
+import {
+  deviceStateReducer,
+  latestReducer,
+  mailboxReducer,
+  maxReducer,
+  minReducer,
+  sumReducer,
+  unionReducer,
+  type Entry,
+  type Reducer,
+} from '../../../src/model/reducer.ts'
+import { fc } from '../../support/properties.ts'
+
+/** The cluster state of a key whose entries arrive in this order. */
+function stateAfter(reducer: Reducer<any>, entries: readonly Entry[]): unknown {
+  const channel = defineChannel({ name: 'any', value: (_): _ is unknown => true, reducer })
+  const state = new ClusterState(channel, { emit() {} })
+  for (const { entity, ...entry } of entries) {
+    state.refresh('key', [{ entity, isActive: true, get: () => entry }])
+  }
+  return state.get('key')
+}
+
+/** The entries of some servers, and the same ones shuffled. Few times make ties frequent. */
+const twoOrders = (value: fc.Arbitrary<unknown>) =>
+  fc
+    .array(fc.record({ value, time: fc.nat(2) }), { minLength: 1, maxLength: 8 })
+    .map((all) => all.map((entry, index) => ({ ...entry, entity: `02:00:00:00:00:0${index}` })))
+    .chain((all) => fc.tuple(fc.constant(all), fc.shuffledSubarray(all, { minLength: all.length })))
+
+/** The floating-point sum of tenths depends on their order. */
+const tenths = fc.integer().map((number) => number / 10)
+
+describe('the order in which entries arrive does not matter (invariant 2)', () => {
+  test.for<[string, Reducer<any>, fc.Arbitrary<unknown>]>([
+    ['deviceStateReducer', deviceStateReducer, fc.constantFrom(...deviceStates)],
+    [
+      'mailboxReducer',
+      mailboxReducer,
+      fc.record({ newMessages: fc.nat(2), oldMessages: fc.nat(2) }),
+    ],
+    ['latestReducer', latestReducer(), fc.string()],
+    ['sumReducer', sumReducer, tenths],
+    ['maxReducer', maxReducer, tenths],
+    ['minReducer', minReducer, tenths],
+    ['unionReducer', unionReducer, fc.array(fc.nat(5))],
+  ])('to %s', ([, reducer, values]) => {
+    fc.assert(
+      fc.property(twoOrders(values), ([entries, shuffled]) => {
+        const state = stateAfter(reducer, entries)
+
+        expect(state).toBeDefined()
+        expect(stateAfter(reducer, shuffled)).toEqual(state)
+      }),
+    )
+  })
+})

@@ -1,0 +1,237 @@
+/**
+ * Each parser returns a value or throws its own error, whatever it reads. `FUZZ_SECONDS=600` lets
+ * all of them together run for that long.
+ */
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, describe, expect, test } from 'vitest'
+import { authorize, formatSip, parseSip } from '../../src/asterisk/sip.ts'
+import { parseStateMessage } from '../../src/asterisk/state-message.ts'
+import { durationMs } from '../../src/cli/commands/duration.ts'
+import { clusterKeyText, readClusterKeys } from '../../src/cli/configuration/cluster-key.ts'
+import { readConfiguration } from '../../src/cli/configuration/configuration.ts'
+import { Draft } from '../../src/cli/files/draft.ts'
+import { rowsOf } from '../../src/cli/import/formats.ts'
+import { lineOf, readInvitation } from '../../src/cli/join/invitation.ts'
+import { readAsteriskConf } from '../../src/cli/setup/asterisk-conf.ts'
+import { parseEntry } from '../../src/cluster/feed/entry.ts'
+import {
+  GossipMessage,
+  LastingItems,
+  SyncRequest,
+  SyncResponse,
+} from '../../src/cluster/feed/messages.ts'
+import { readDescription } from '../../src/cluster/membership/description.ts'
+import { parseListen, parsePeer } from '../../src/cluster/network/address.ts'
+import { contentOf, sealed } from '../../src/cluster/storage/records.ts'
+import { parseRemoteNode } from '../../src/control/client/remote.ts'
+import { readTextFile } from '../../src/control/text-file.ts'
+import { readTokenFile } from '../../src/control/token.ts'
+import { parseDeviceState } from '../../src/model/device-state.ts'
+import { parseEntityId } from '../../src/model/entity-id.ts'
+import { LampfieldError } from '../../src/model/error.ts'
+import { parseHint } from '../../src/model/hint.ts'
+import { parseMailbox } from '../../src/model/mailbox.ts'
+import { cli } from '../support/cli.ts'
+import { makeDirectory } from '../support/machine.ts'
+import { damaged, fc, noise } from '../support/properties.ts'
+import { ServedNode } from '../support/served-node.ts'
+
+interface Parser {
+  readonly parse: (input: Buffer) => unknown
+  /** Valid input, which the test damages. */
+  readonly samples: readonly (string | Uint8Array)[]
+  /** Without one, it reports errors in its result and never throws. */
+  readonly isOwnError?: (error: unknown) => boolean
+}
+
+const directory = makeDirectory()
+const served = await ServedNode.start('alpha')
+afterAll(() => served[Symbol.asyncDispose]())
+
+function fileWith(input: Buffer | string, name = 'input'): string {
+  const file = join(directory, name)
+  writeFileSync(file, input, { mode: 0o600 })
+  return file
+}
+
+const isLampfieldError = (error: unknown): boolean => error instanceof LampfieldError
+
+const ofString = (parse: (text: string) => unknown, ...samples: string[]): Parser => ({
+  parse: (input) => parse(input.toString()),
+  samples,
+  isOwnError: isLampfieldError,
+})
+
+const ofFile = (read: (file: string) => unknown, ...samples: Parser['samples']): Parser => ({
+  parse: (input) => read(fileWith(input)),
+  samples,
+  isOwnError: isLampfieldError,
+})
+
+const ofWire = (parse: Parser['parse'], hex: string): Parser => ({
+  parse,
+  samples: [Buffer.from(hex.replaceAll(' ', ''), 'hex')],
+  isOwnError: (error) => /end of array|out of Range|not valid for encoding/.test(String(error)),
+})
+
+const ofRequest = (method: string, path: string, type: string, sample: string): Parser => ({
+  async parse(body) {
+    const headers = { 'content-type': `application/${type}` }
+    const response = await fetch(served.url + path, { method, headers, body })
+    expect(response.status, await response.text()).toBeLessThan(500)
+  },
+  samples: [sample],
+})
+
+const eid = '02:00:00:00:00:01'
+const keys = [new Uint8Array(32).fill(7)]
+const addresses = ['10.0.0.7:4001', '[fd00::7]:4001', 'fd00::7', '/dns4/pbx2.example.com/tcp/4001']
+const sipHeaders = ['Via', 'f', 'To', 'Call-ID', 'CSeq', 'Event'].map(
+  (name) => [name, 'x'] as const,
+)
+/** A head with one suspect, then a signature and one update. */
+const feedMessage = '0161 07 e807 01 02 00 00 02abcd 01 01016203 00  02abcd 01 0103010203'
+
+const parsers: Record<string, Parser> = {
+  'device states': ofString(parseDeviceState, 'NOT_INUSE', 'ringing'),
+  'entity IDs': ofString(parseEntityId, eid),
+  hints: ofString(parseHint, 'PJSIP/a&Custom:b,CustomPresence:c'),
+  mailboxes: ofString(parseMailbox, '100@default'),
+  durations: ofString(durationMs, '1h30m'),
+  'peer addresses': ofString(parsePeer, ...addresses, 'pbx2'),
+  'listen addresses': ofString(parseListen, ...addresses),
+  'node URLs': ofString(parseRemoteNode, 'https://pbx2:8090/lamps/'),
+  invitations: ofString(readInvitation, lineOf({ cluster: 'a', keys, peers: ['b'], latest: [] })),
+
+  'gossip messages': ofWire(GossipMessage.decode, `${feedMessage} 05`),
+  'sync requests': ofWire(SyncRequest.decode, `${feedMessage} 01016102 00 01 010162 00 01016305`),
+  'sync responses': ofWire(SyncResponse.decode, '0101610201 07 09 01 01 01 010162 01016301020506'),
+  'lasting values': ofWire(LastingItems.decode, '01 0161 0162 055b312c325d'),
+  entries: {
+    parse: (input) => parseEntry(input.toString()),
+    samples: ['["INUSE",7,"0200000000011",3,1000,1,1007]'],
+  },
+  'member descriptions': {
+    parse: (input) => readDescription(parseEntry(`[${input.toString()},1]`)?.value),
+    samples: [
+      JSON.stringify({
+        entity: eid,
+        name: 'a',
+        incarnation: 1,
+        addresses: ['b'],
+        partner: { name: 'c', peer: 'd' },
+        facts: { e: 'f' },
+        channels: [{ channel: 'mwi', publish: true, subscribe: true, rule: 'latest' }],
+      }),
+    ],
+  },
+  'stored records': {
+    parse: (input) => contentOf([[Buffer.from('name'), input.toString()]]),
+    samples: [sealed('name', ['INUSE', 7])],
+  },
+
+  'SIP messages': {
+    parse: parseSip,
+    samples: ['PUBLISH sip:a SIP/2.0', 'SIP/2.0 200 OK'].map((start) =>
+      formatSip(start, sipHeaders, '{}'),
+    ),
+    isOwnError: isLampfieldError,
+  },
+  'digest challenges': {
+    parse: (input) =>
+      authorize(input.toString(), 1, 'PUBLISH', 'sip:a', { username: 'a', password: 'b' }),
+    samples: ['Digest realm="asterisk",nonce="1/2",opaque="3",algorithm=MD5,qop="auth"'],
+  },
+  "Asterisk's publications": ofString(
+    parseStateMessage,
+    JSON.stringify({ type: 'devicestate', device: 'PJSIP/a', state: 'INUSE', cachable: 1, eid }),
+    JSON.stringify({ type: 'mailboxstate', uniqueid: '100@default', old: 1, new: 2, eid }),
+  ),
+  "Asterisk's configuration": {
+    parse(input) {
+      fileWith('[200]\n', 'site-a1.conf')
+      // Without a slash, no include leaves the directory.
+      fileWith(Buffer.from(input.filter((byte) => byte !== 0x2f)), 'pjsip.conf')
+      return readAsteriskConf(new Draft([]), directory, 'pjsip.conf')
+    },
+    samples: [
+      '[phone](!)\ntype=endpoint\n;-- a --;\n[100](phone)\n[100](+type=endpoint)\na => b\\;c\n',
+      '#include "site-[a-c]?.conf"\n#tryinclude <site-{a,b}*>\n',
+    ],
+  },
+
+  'text files': ofFile(
+    (file) => readTextFile(file, 'it'),
+    'Zoë\r\n',
+    Buffer.from('\ufeffZoë\n', 'utf16le'),
+  ),
+  'key files': ofFile(readClusterKeys, clusterKeyText(keys)),
+  'token files': ofFile(readTokenFile, '# ours\n"a-token-that-is-long-enough"\n'),
+  'lampfield.conf': {
+    parse: (input) => readConfiguration({ config: fileWith(input) }, {}),
+    samples: [
+      `[general]\ncluster = "a" ; b\nentity_id = ${eid}\npeer = a, b:1\nhttp = [::1]:80\nmdns = no\n`,
+      '[general]\nheartbeat_ms = 500\nlog_level = warn\nadmit = known\npage_url = http://a/\n',
+      '[asterisk]\nmode = bridge\nsip_listen = 127.0.0.1:5070\ndevices_in = ^SIP/[[:digit:]]+$\n',
+      '[hints]\nhint = 1, SIP/a\nexten => 2,hint,SIP/b\n[reducers]\nlatest = Custom:*\n',
+      '[mwi]\ntype = event_channel\npublish_event = mwi\n;-- a --;\n[hooks]\nconcurrency = 1\n',
+    ],
+  },
+  'import files': {
+    parse: (input) => rowsOf(input.toString()),
+    samples: [
+      'Title\nfamily;key;value;expires\na;1;"x ""y""";2031-12-24 18:00\n',
+      '[\n{"key": "a/1", "value": "x\\n", "expiresAt": 1955901600000}\n]',
+      '/a/1     : x\n1 results found.\n',
+    ],
+  },
+  'console commands': {
+    async parse(input) {
+      const line = `database ${input.toString()}`
+      const { err } = await cli(['-rx', line, '--data-dir', served.directory])
+      // The console prints its own errors to the standard output.
+      expect(err).toBe('')
+    },
+    samples: ['put a 1 "Jo \\"JJ\\" Smith"', 'get a 1', 'show a', 'deltree a 1'],
+  },
+
+  'JSON requests': ofRequest('PUT', '/api/v1/db/a/1', 'json', '{"value":1.5,"ttlMs":1000}'),
+  'import requests': ofRequest(
+    'POST',
+    '/api/v1/db',
+    'json',
+    '{"values":[{"key":"a/1","value":5,"expiresAt":null}]}',
+  ),
+  forms: ofRequest('POST', '/db/a/1', 'x-www-form-urlencoded', 'value=Zo%C3%AB+1&ttlMs=1000'),
+}
+
+const fuzzMs = 1000 * Number(process.env['FUZZ_SECONDS'] ?? 0)
+const effort =
+  fuzzMs > 0
+    ? { numRuns: Infinity, interruptAfterTimeLimit: fuzzMs / Object.keys(parsers).length }
+    : { numRuns: 300 }
+
+describe('arbitrary or damaged input causes no unexpected error', () => {
+  test.for(Object.entries(parsers))(
+    'in %s',
+    async ([, { parse, samples, isOwnError }], { annotate }) => {
+      for (const sample of samples) await parse(Buffer.from(sample))
+
+      const inputs = fc.oneof(noise, { arbitrary: damaged(...samples), weight: 3 })
+      // A failure prints its input as a string, with one character for each byte.
+      const printed = inputs.map((bytes) => bytes.toString('latin1'))
+      let count = 0
+      const property = fc.asyncProperty(printed, async (input) => {
+        count += 1
+        try {
+          await parse(Buffer.from(input, 'latin1'))
+        } catch (error) {
+          if (isOwnError?.(error) !== true) throw error
+        }
+      })
+      await fc.assert(property, effort)
+      if (fuzzMs > 0) await annotate(`${count} inputs`)
+    },
+  )
+})
