@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: [22, 24]
+        node: [20, 22, 24]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -46,6 +46,14 @@ jobs:
           node-version: 24
           cache: npm
       - run: npm ci && npm run deb
+      - name: Install the package, and use its service
+        run: |
+          sudo apt-get install --yes ./lampfield_*.deb
+          timeout 60 sh -c 'until sudo lampfield set Custom:lamp INUSE; do sleep 1; done'
+          sudo systemctl restart lampfield
+          timeout 60 sh -c 'until sudo lampfield get Custom:lamp | grep -x INUSE; do sleep 1; done'
+      - run: sudo journalctl --unit lampfield --no-pager
+        if: ${{ failure() }}
       - uses: actions/upload-artifact@v7
         with:
           name: debian-package

@@ -4,6 +4,7 @@ import { Command as Parser, CommanderError } from 'commander'
 import { ControlClient } from '../control/client/client.ts'
 import { parseRemoteNode } from '../control/client/remote.ts'
 import { invalid, LampfieldError } from '../model/error.ts'
+import { CommandError } from './command-error.ts'
 import { changeCommands } from './commands/changes.ts'
 import type { Call, Command } from './commands/command.ts'
 import { complete, completionScripts, isHarmless } from './commands/completion.ts'
@@ -164,6 +165,10 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
     const isLocal = !queries.includes(command) && !/^(console|complete) /.test(command.usage)
     if (isLocal && options['node'] !== undefined) {
       throw invalid(`"${command.usage}" works on this machine only: leave out --node`)
+    }
+    // Node.js has no unix sockets in files there, so the daemon could not open its control socket.
+    if (process.platform === 'win32' && ['start', 'demo'].includes(command.usage)) {
+      throw new CommandError('the daemon does not run on Windows: use WSL')
     }
     isWell = (await command.run(call)) !== false
   })

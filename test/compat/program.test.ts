@@ -47,7 +47,7 @@ hint = 1234@default, PJSIP/alice&Custom:door
 [reducers]
 latest = Custom:night*
 [hooks]
-on_change = /bin/true
+on_change = ${join(directory, 'hook')}
 channel = device_state
 pattern = Custom:*
 concurrency = 2
@@ -76,6 +76,7 @@ beforeAll(async () => {
   await once(silentAsterisk, 'listening')
   expect(await cli(['keygen', join(directory, 'cluster.key')])).toMatchObject({ code: 0 })
   writeFileSync(join(directory, 'token'), `${token}\n`, { mode: 0o600 })
+  writeFileSync(join(directory, 'hook'), '#!/bin/sh\n', { mode: 0o755 })
   httpPort = await freePort()
   writeFileSync(conf, confText(httpPort, await freePort(), silentAsterisk.address().port))
   running = cli(['start', '--config', conf])

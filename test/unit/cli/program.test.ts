@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { has, makeDirectory } from '../../support/machine.ts'
 import { cli } from '../../support/cli.ts'
 
@@ -38,6 +38,20 @@ test('a command for a node that does not run has one line and the exit code 1', 
     })
   }
 })
+
+test.for(['start', 'demo'])(
+  'refuses %s on Windows, with the advice to use WSL',
+  async (command, t) => {
+    const platform = vi.spyOn(process, 'platform', 'get').mockReturnValue('win32')
+    t.onTestFinished(() => platform.mockRestore())
+
+    expect(await cli([command, '--data-dir', directory])).toEqual({
+      code: 1,
+      out: '',
+      err: 'lampfield: the daemon does not run on Windows: use WSL\n',
+    })
+  },
+)
 
 test('keygen writes a key that only its owner can read, and never overwrites one', async () => {
   const file = join(directory, 'new', 'cluster.key')
