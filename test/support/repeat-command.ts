@@ -1,15 +1,12 @@
-/** Names the command that repeats a failed test. */
+/** Prints the command that repeats a failed test. */
 import { beforeEach } from 'vitest'
 
 beforeEach(({ task, onTestFailed }) => {
-  const script =
-    {
-      slow: 'run test:slow',
-      long: 'run test:long',
-      live: 'run test:live',
-      asterisk: 'run test:asterisk',
-    }[task.file.projectName ?? ''] ?? 'test'
-  onTestFailed(
-    () => void process.stderr.write(`Repeat it with: npm ${script} -- -t '${task.name}'\n`),
-  )
+  onTestFailed(() => {
+    const { projectName, name } = task.file
+    const script = projectName === 'quick' ? 'test' : `run test:${projectName}`
+    // The name becomes a regular expression between the quotes of a shell.
+    const pattern = task.name.replaceAll(/[$'()*+?[\\\]^{|}]|^-/g, '.')
+    process.stderr.write(`Repeat it with: npm ${script} -- ${name} -t '${pattern}'\n`)
+  })
 })
