@@ -3,7 +3,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'n
 import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { systemClock } from '../../src/cluster/environment.ts'
 import { Message, SyncRequest, SyncResponse } from '../../src/cluster/feed/messages.ts'
 import { version } from '../../src/cluster/version.ts'
@@ -12,9 +12,10 @@ import { makeDirectory } from '../support/machine.ts'
 
 const directory = makeDirectory()
 
-test('a configuration of 0.1 works, and settings that were removed are warnings that say what to do', async () => {
-  const conf = join(directory, 'lampfield.conf')
-  const text = `[general]
+describe('the configuration of 0.1', () => {
+  test('works, with a warning for each removed setting', async () => {
+    const conf = join(directory, 'lampfield.conf')
+    const text = `[general]
 cluster = office
 peers = none
 coalesce_ms = 2
@@ -28,16 +29,17 @@ transport = udp
 devices_in = none
 departed_mailboxes = keep
 `
-  writeFileSync(conf, text)
-  const { code, out } = await cli(['config', 'check', conf, '--json'])
-  const findings = JSON.parse(out) as { severity: string; source: string; sentence: string }[]
-  expect([
-    code,
-    findings.map(({ severity, source }) => `${severity} ${source.replace(conf, '')}`),
-  ]).toEqual([0, ['warning :3', 'warning :4', 'warning :5', 'warning :11', 'warning :13']])
-  for (const { sentence } of findings) {
-    expect(sentence).toMatch(/has had no effect since version 0\.2.*remove the line$/)
-  }
+    writeFileSync(conf, text)
+    const { code, out } = await cli(['config', 'check', conf, '--json'])
+    const findings = JSON.parse(out) as { severity: string; source: string; sentence: string }[]
+    expect([
+      code,
+      findings.map(({ severity, source }) => `${severity} ${source.replace(conf, '')}`),
+    ]).toEqual([0, ['warning :3', 'warning :4', 'warning :5', 'warning :11', 'warning :13']])
+    for (const { sentence } of findings) {
+      expect(sentence).toMatch(/has had no effect since version 0\.2.*remove the line$/)
+    }
+  })
 })
 
 /** All files below a directory with their content. */
@@ -84,54 +86,6 @@ const of01 = {
   ],
 }
 
-test('the data of 0.1 is read with its times, and stays as it was', async () => {
-  const data = dataOf('0.1')
-  const before = filesOf(join(data, 'store'))
-  expect(await restored(data)).toEqual(of01)
-  expect(await restored(data)).toEqual(of01)
-  expect(filesOf(join(data, 'store'))).toEqual(before)
-})
-
-test('the data of 0.1 is read also after 0.2 failed to open it', async () => {
-  const data = dataOf('0.1')
-  const level = new ClassicLevel(join(data, 'store'))
-  await level.open()
-  await level.close()
-  expect(await restored(data)).toEqual(of01)
-})
-
-test('a server that went back to 0.1 meanwhile has the states of that time', async () => {
-  const data = dataOf('0.1')
-  await restored(data)
-  const level = new ClassicLevel(join(data, 'store'))
-  await level.del('entry/device_state/Custom:door')
-  await level.close()
-  // Version 0.1 counts its writes here.
-  writeFileSync(join(data, 'store/ACKNOWLEDGED'), 'one more')
-  expect(await restored(data)).toEqual({ ...of01, entries: of01.entries.slice(1) })
-})
-
-test('the data of 0.2 is read', async () => {
-  expect(await restored(dataOf('0.2'))).toEqual({
-    entity: '02:11:22:33:44:66',
-    entries: [
-      ['Custom:night', 'INUSE', 1797842654295],
-      ['100@default', { newMessages: 2, oldMessages: 1 }, 1797842658512],
-    ],
-  })
-})
-
-test('the data of 0.3 is read, with the values that outlived another server', async () => {
-  expect(await restored(dataOf('0.3'))).toEqual({
-    entity: '02:11:22:33:44:52',
-    entries: [
-      ['Custom:night', 'INUSE', 1797858346667],
-      ['Custom:door', 'RINGING', 1797858348903],
-      ['200@default', { newMessages: 3, oldMessages: 1 }, 1797858350517],
-    ],
-  })
-})
-
 /** When each release wrote its data. */
 const writtenAt = { '0.4': 1798285510000, '0.5': 1798440688244, '0.6': 1798568797984 }
 
@@ -169,176 +123,225 @@ function entriesOf(node: Node): object {
 const keysOf = (node: Node): string[] =>
   [...node.list('device_state'), ...node.list('shared_db')].map(({ key }) => key)
 
-test('the data of 0.4 is read, with the values that outlived another server', async () => {
-  const [own, absent] = ['02:11:22:33:44:41', '02:11:22:33:44:42']
-  const data = dataOf('0.4')
-  // The second start reads what the first one has made of it.
-  for (const hours of [1, 2]) {
-    await using node = await startedAfter(writtenAt['0.4'], hours, data)
-    expect(node.entity).toBe(own)
-    expect(entriesOf(node)).toEqual({
-      'Custom:door': ['RINGING', 1798285499359, own],
-      'Custom:job': ['INUSE', 1798285503072, own],
-      'Custom:night': ['INUSE', 1798285503856, absent],
-      '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798285500055, own],
-      '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798285504681, absent],
-      'desk/1': ['own ü', 1798285500964, own],
-      'desk/2': ['retained', 1798285505543, absent],
-      'visitor/1': ['lobby', 1798285502371, own],
-    })
-  }
-})
+describe('stored data', () => {
+  test('of 0.1 is read with its timestamps, and left unchanged', async () => {
+    const data = dataOf('0.1')
+    const before = filesOf(join(data, 'store'))
+    expect(await restored(data)).toEqual(of01)
+    expect(await restored(data)).toEqual(of01)
+    expect(filesOf(join(data, 'store'))).toEqual(before)
+  })
 
-test('the data of 0.5 is read, with the values and expiry times that outlived another server', async () => {
-  const [own, absent] = ['02:11:22:33:44:51', '02:11:22:33:44:52']
-  const data = dataOf('0.5')
-  for (const hours of [1, 2]) {
-    await using node = await startedAfter(writtenAt['0.5'], hours, data)
-    expect(node.entity).toBe(own)
-    expect(entriesOf(node)).toEqual({
-      'Custom:door': ['RINGING', 1798440684717, own],
-      'Custom:job': ['INUSE', 1798440684728, own],
-      'Custom:night': ['INUSE', 1798440684809, absent],
-      '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798440684742, own],
-      '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798440684838, absent],
-      'desk/1': ['own ü', 1798440684773, own],
-      'desk/2': ['retained', 1798440684847, absent],
-      'visitor/1': ['lobby', 1798440684787, own],
-      'visitor/2': ['garage', 1798440684867, absent],
-    })
-    expect(
-      Math.abs(node.explain('shared_db', 'visitor/2').expiresAt! - 1798469484870),
-    ).toBeLessThan(200)
-  }
-})
+  test('of 0.1 is read after 0.2 failed to open it', async () => {
+    const data = dataOf('0.1')
+    const level = new ClassicLevel(join(data, 'store'))
+    await level.open()
+    await level.close()
+    expect(await restored(data)).toEqual(of01)
+  })
 
-test('the data of 0.6 is read, with the values and expiry times that outlived another server', async () => {
-  const data = dataOf('0.6')
-  for (const hours of [1, 2]) {
-    await using node = await startedAfter(writtenAt['0.6'], hours, data)
-    expect(node.entity).toBe('02:11:22:33:44:61')
-    expect(entriesOf(node)).toEqual({
-      'Custom:night': ['INUSE', 1798568795142, '02:11:22:33:44:62'],
-      'Custom:door': ['RINGING', 1798568795013, '02:11:22:33:44:61'],
-      'Custom:job': ['INUSE', 1798568795040, '02:11:22:33:44:61'],
-      '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798568795165, '02:11:22:33:44:62'],
-      '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798568795060, '02:11:22:33:44:61'],
-      'desk/2': ['retained', 1798568795174, '02:11:22:33:44:62'],
-      'visitor/2': ['garage', 1798568795186, '02:11:22:33:44:62'],
-      'desk/1': ['own ü', 1798568795087, '02:11:22:33:44:61'],
-      'visitor/1': ['lobby', 1798568795115, '02:11:22:33:44:61'],
-    })
-    expect(node.explain('shared_db', 'visitor/2').expiresAt).toBe(1798597595186)
-  }
-})
+  test('of 0.1 is read again after a downgrade', async () => {
+    const data = dataOf('0.1')
+    await restored(data)
+    const level = new ClassicLevel(join(data, 'store'))
+    await level.del('entry/device_state/Custom:door')
+    await level.close()
+    // Version 0.1 counts its writes here.
+    writeFileSync(join(data, 'store/ACKNOWLEDGED'), 'one more')
+    expect(await restored(data)).toEqual({ ...of01, entries: of01.entries.slice(1) })
+  })
 
-test.for(['0.4', '0.5', '0.6'] as const)(
-  'what %s set for 8 hours expires after them',
-  async (release) => {
+  test('of 0.2 is read', async () => {
+    expect(await restored(dataOf('0.2'))).toEqual({
+      entity: '02:11:22:33:44:66',
+      entries: [
+        ['Custom:night', 'INUSE', 1797842654295],
+        ['100@default', { newMessages: 2, oldMessages: 1 }, 1797842658512],
+      ],
+    })
+  })
+
+  test('of 0.3 is read, with the lasting values of other servers', async () => {
+    expect(await restored(dataOf('0.3'))).toEqual({
+      entity: '02:11:22:33:44:52',
+      entries: [
+        ['Custom:night', 'INUSE', 1797858346667],
+        ['Custom:door', 'RINGING', 1797858348903],
+        ['200@default', { newMessages: 3, oldMessages: 1 }, 1797858350517],
+      ],
+    })
+  })
+
+  test('of 0.4 is read, with the lasting values of other servers', async () => {
+    const [own, absent] = ['02:11:22:33:44:41', '02:11:22:33:44:42']
+    const data = dataOf('0.4')
+    // The second start reads what the first one has made of it.
+    for (const hours of [1, 2]) {
+      await using node = await startedAfter(writtenAt['0.4'], hours, data)
+      expect(node.entity).toBe(own)
+      expect(entriesOf(node)).toEqual({
+        'Custom:door': ['RINGING', 1798285499359, own],
+        'Custom:job': ['INUSE', 1798285503072, own],
+        'Custom:night': ['INUSE', 1798285503856, absent],
+        '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798285500055, own],
+        '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798285504681, absent],
+        'desk/1': ['own ü', 1798285500964, own],
+        'desk/2': ['retained', 1798285505543, absent],
+        'visitor/1': ['lobby', 1798285502371, own],
+      })
+    }
+  })
+
+  test('of 0.5 is read, with the lasting values and expiry times of other servers', async () => {
+    const [own, absent] = ['02:11:22:33:44:51', '02:11:22:33:44:52']
+    const data = dataOf('0.5')
+    for (const hours of [1, 2]) {
+      await using node = await startedAfter(writtenAt['0.5'], hours, data)
+      expect(node.entity).toBe(own)
+      expect(entriesOf(node)).toEqual({
+        'Custom:door': ['RINGING', 1798440684717, own],
+        'Custom:job': ['INUSE', 1798440684728, own],
+        'Custom:night': ['INUSE', 1798440684809, absent],
+        '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798440684742, own],
+        '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798440684838, absent],
+        'desk/1': ['own ü', 1798440684773, own],
+        'desk/2': ['retained', 1798440684847, absent],
+        'visitor/1': ['lobby', 1798440684787, own],
+        'visitor/2': ['garage', 1798440684867, absent],
+      })
+      expect(
+        Math.abs(node.explain('shared_db', 'visitor/2').expiresAt! - 1798469484870),
+      ).toBeLessThan(200)
+    }
+  })
+
+  test('of 0.6 is read, with the lasting values and expiry times of other servers', async () => {
+    const data = dataOf('0.6')
+    for (const hours of [1, 2]) {
+      await using node = await startedAfter(writtenAt['0.6'], hours, data)
+      expect(node.entity).toBe('02:11:22:33:44:61')
+      expect(entriesOf(node)).toEqual({
+        'Custom:night': ['INUSE', 1798568795142, '02:11:22:33:44:62'],
+        'Custom:door': ['RINGING', 1798568795013, '02:11:22:33:44:61'],
+        'Custom:job': ['INUSE', 1798568795040, '02:11:22:33:44:61'],
+        '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798568795165, '02:11:22:33:44:62'],
+        '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798568795060, '02:11:22:33:44:61'],
+        'desk/2': ['retained', 1798568795174, '02:11:22:33:44:62'],
+        'visitor/2': ['garage', 1798568795186, '02:11:22:33:44:62'],
+        'desk/1': ['own ü', 1798568795087, '02:11:22:33:44:61'],
+        'visitor/1': ['lobby', 1798568795115, '02:11:22:33:44:61'],
+      })
+      expect(node.explain('shared_db', 'visitor/2').expiresAt).toBe(1798597595186)
+    }
+  })
+
+  test.for(['0.4', '0.5', '0.6'] as const)('of %s keeps its expiry times', async (release) => {
     const data = dataOf(release)
     await (await startedAfter(writtenAt[release], 7, data)).stop()
     await using node = await startedAfter(writtenAt[release], 9, data)
     await expect
       .poll(() => keysOf(node))
       .toEqual(['Custom:door', 'Custom:night', 'desk/1', 'desk/2'])
-  },
-)
-
-test.for([
-  ['0.4', ['visitor/1']],
-  ['0.5', ['visitor/1', 'visitor/2']],
-  ['0.6', ['visitor/1', 'visitor/2']],
-] as const)(
-  'what %s deleted stays deleted when a server returns that missed it',
-  async ([release, visitors]) => {
-    await using absent = await startedAfter(writtenAt[release], 1, dataOf(`${release}-absent`))
-    expect(absent.list('shared_db', 'gone/*').map(({ key }) => key)).toEqual([
-      'gone/own',
-      'gone/retained',
-    ])
-    await using node = await startedAfter(
-      writtenAt[release],
-      1,
-      dataOf(release),
-      absent.addresses(),
-    )
-    await expect
-      .poll(async () => (await node.check()).members)
-      .toMatchObject([{ verdict: 'agrees' }])
-    for (const each of [node, absent]) {
-      expect(keysOf(each)).toEqual([
-        'Custom:door',
-        'Custom:job',
-        'Custom:night',
-        'desk/1',
-        'desk/2',
-        ...visitors,
-      ])
-    }
-  },
-)
-
-test('a store of a later release is left as it is, and the error names that release', async () => {
-  const data = dataOf('0.2')
-  await restored(data)
-  writeFileSync(join(data, 'store/FORMAT'), '{"format":3,"version":"9.1.0"}')
-  const before = filesOf(data)
-  await expect(restored(data)).rejects.toMatchObject({
-    code: 'data-directory-unusable',
-    message: expect.stringContaining('was written by Lampfield 9.1.0'),
   })
-  expect(filesOf(data)).toEqual(before)
-})
 
-test('fields that a later release adds to a message are ignored', () => {
-  const message: Message = {
-    peer: 'p',
-    heartbeat: 1,
-    nextMs: 2,
-    entries: 3,
-    length: 4,
-    start: 5,
-    oldStart: 6,
-    hash: new Uint8Array(2),
-    connections: 7,
-    suspects: [],
-    goodbye: undefined,
-    signature: new Uint8Array(3),
-    first: 8,
-    updates: [new Uint8Array(4)],
-  }
-  const withMore = (data: Uint8Array): Uint8Array => Uint8Array.from([...data, 1, 2, 3])
-  expect(Message.decode(withMore(Message.encode(message)))).toEqual(message)
-  const request = {
-    heartbeat: message,
-    versions: [{ peer: 'p', length: 1 }],
-    lasting: [{ channel: 'mwi', digest: 2 }],
-    deflate: true,
-    missed: ['q'],
-    overdue: ['r'],
-    sums: [{ channel: 'mwi', sum: 3 }],
-    buckets: [{ channel: 'mwi', mark: 4, groups: [{ group: 5, sums: [6] }] }],
-    isReturn: true,
-    inquiry: [{ channel: 'mwi', slots: [7] }],
-  }
-  expect(SyncRequest.decode(withMore(SyncRequest.encode(request)))).toEqual(request)
-  const response = {
-    feeds: [{ peer: 'p', length: 1, isActive: true }],
-    heartbeat: 2,
-    wallMs: 3,
-    lastingParts: 4,
-    deflate: true,
-    differs: true,
-    left: ['q'],
-    groups: [{ channel: 'mwi', mark: 5, sums: [6] }],
-    shown: [{ channel: 'mwi', sums: [7], values: [{ key: 'k', text: 't' }] }],
-  }
-  expect(SyncResponse.decode(withMore(SyncResponse.encode(response)))).toEqual(response)
-})
-
-test('the library knows its version', () => {
-  const { version: packaged } = JSON.parse(
-    readFileSync(join(import.meta.dirname, '../../package.json'), 'utf8'),
+  test.for([
+    ['0.4', ['visitor/1']],
+    ['0.5', ['visitor/1', 'visitor/2']],
+    ['0.6', ['visitor/1', 'visitor/2']],
+  ] as const)(
+    'of %s keeps its deletions when a server returns that missed them',
+    async ([release, visitors]) => {
+      await using absent = await startedAfter(writtenAt[release], 1, dataOf(`${release}-absent`))
+      expect(absent.list('shared_db', 'gone/*').map(({ key }) => key)).toEqual([
+        'gone/own',
+        'gone/retained',
+      ])
+      await using node = await startedAfter(
+        writtenAt[release],
+        1,
+        dataOf(release),
+        absent.addresses(),
+      )
+      await expect
+        .poll(async () => (await node.check()).members)
+        .toMatchObject([{ verdict: 'agrees' }])
+      for (const each of [node, absent]) {
+        expect(keysOf(each)).toEqual([
+          'Custom:door',
+          'Custom:job',
+          'Custom:night',
+          'desk/1',
+          'desk/2',
+          ...visitors,
+        ])
+      }
+    },
   )
-  expect(version).toBe(packaged)
+
+  test('of a later release is refused untouched, with the name of that release', async () => {
+    const data = dataOf('0.2')
+    await restored(data)
+    writeFileSync(join(data, 'store/FORMAT'), '{"format":3,"version":"9.1.0"}')
+    const before = filesOf(data)
+    await expect(restored(data)).rejects.toMatchObject({
+      code: 'data-directory-unusable',
+      message: expect.stringContaining('was written by Lampfield 9.1.0'),
+    })
+    expect(filesOf(data)).toEqual(before)
+  })
+})
+
+describe('a node', () => {
+  test('ignores the fields that a later release adds to a message', () => {
+    const message: Message = {
+      peer: 'p',
+      heartbeat: 1,
+      nextMs: 2,
+      entries: 3,
+      length: 4,
+      start: 5,
+      oldStart: 6,
+      hash: new Uint8Array(2),
+      connections: 7,
+      suspects: [],
+      goodbye: undefined,
+      signature: new Uint8Array(3),
+      first: 8,
+      updates: [new Uint8Array(4)],
+    }
+    const withMore = (data: Uint8Array): Uint8Array => Uint8Array.from([...data, 1, 2, 3])
+    expect(Message.decode(withMore(Message.encode(message)))).toEqual(message)
+    const request = {
+      heartbeat: message,
+      versions: [{ peer: 'p', length: 1 }],
+      lasting: [{ channel: 'mwi', digest: 2 }],
+      deflate: true,
+      missed: ['q'],
+      overdue: ['r'],
+      sums: [{ channel: 'mwi', sum: 3 }],
+      buckets: [{ channel: 'mwi', mark: 4, groups: [{ group: 5, sums: [6] }] }],
+      isReturn: true,
+      inquiry: [{ channel: 'mwi', slots: [7] }],
+    }
+    expect(SyncRequest.decode(withMore(SyncRequest.encode(request)))).toEqual(request)
+    const response = {
+      feeds: [{ peer: 'p', length: 1, isActive: true }],
+      heartbeat: 2,
+      wallMs: 3,
+      lastingParts: 4,
+      deflate: true,
+      differs: true,
+      left: ['q'],
+      groups: [{ channel: 'mwi', mark: 5, sums: [6] }],
+      shown: [{ channel: 'mwi', sums: [7], values: [{ key: 'k', text: 't' }] }],
+    }
+    expect(SyncResponse.decode(withMore(SyncResponse.encode(response)))).toEqual(response)
+  })
+
+  test('has the version of package.json', () => {
+    const { version: packaged } = JSON.parse(
+      readFileSync(join(import.meta.dirname, '../../package.json'), 'utf8'),
+    )
+    expect(version).toBe(packaged)
+  })
 })

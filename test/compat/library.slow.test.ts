@@ -77,7 +77,7 @@ import {
   type VirtualLan,
   type VirtualServer,
 } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 
 /** A transport of the user's own, within one process. */
 class OwnNetwork implements Network {
@@ -176,379 +176,383 @@ const calls: Channel<number> = defineChannel({
   rule: 'sum, or longest',
 })
 
-test('a program with a network, a store, keys, a clock and a log of its own works as before', async () => {
-  const clock = new VirtualClock()
-  const lines: string[] = []
-  const write = (fields: object, message: string): void =>
-    void lines.push(message + JSON.stringify(fields))
-  const logger: PinoLike = { error: write, warn: write, info: write, debug: write }
-  const log: Log = pinoLog(logger)
-  const disk = new Map<string, unknown>()
-  const channels: readonly (ChannelOption | ChannelReference)[] = [
-    calls,
-    'device_state',
-    { channel: 'mwi', publish: true, subscribe: true },
-  ]
-  const optionsOf = (name: string): NodeOptions => ({
-    cluster: 'office',
-    entityId: name === 'a' ? '02:00:00:00:00:0A' : '02:00:00:00:00:0b',
-    name,
-    channels,
-    latestDevices: ['Custom:night*'],
-    listen: ['0.0.0.0:0'],
-    peers: [],
-    mdns: false,
-    clusterKey: name === 'a' ? new Uint8Array(32) : [new Uint8Array(32)],
-    heartbeatMs: 500,
-    entriesMax: 1000,
-    log,
-    clock,
-    network: () => new OwnNetwork(clock),
-    storage: async () => new OwnStorage(name === 'a' ? disk : new Map()),
-    identity: () => ownIdentity(`peer-${name}`),
-  })
-  const letRun = async <Result>(promise: Promise<Result>): Promise<Result> => {
-    let isSettled = false
-    void promise.finally(() => (isSettled = true)).catch(() => {})
-    for (let step = 0; !isSettled && step < 2000; step += 1) await clock.advance(10)
-    return promise
-  }
+describe('the library interface of 0.2', () => {
+  test('accepts a custom network, store, keys, clock and log', async () => {
+    const clock = new VirtualClock()
+    const lines: string[] = []
+    const write = (fields: object, message: string): void =>
+      void lines.push(message + JSON.stringify(fields))
+    const logger: PinoLike = { error: write, warn: write, info: write, debug: write }
+    const log: Log = pinoLog(logger)
+    const disk = new Map<string, unknown>()
+    const channels: readonly (ChannelOption | ChannelReference)[] = [
+      calls,
+      'device_state',
+      { channel: 'mwi', publish: true, subscribe: true },
+    ]
+    const optionsOf = (name: string): NodeOptions => ({
+      cluster: 'office',
+      entityId: name === 'a' ? '02:00:00:00:00:0A' : '02:00:00:00:00:0b',
+      name,
+      channels,
+      latestDevices: ['Custom:night*'],
+      listen: ['0.0.0.0:0'],
+      peers: [],
+      mdns: false,
+      clusterKey: name === 'a' ? new Uint8Array(32) : [new Uint8Array(32)],
+      heartbeatMs: 500,
+      entriesMax: 1000,
+      log,
+      clock,
+      network: () => new OwnNetwork(clock),
+      storage: async () => new OwnStorage(name === 'a' ? disk : new Map()),
+      identity: () => ownIdentity(`peer-${name}`),
+    })
+    const letRun = async <Result>(promise: Promise<Result>): Promise<Result> => {
+      let isSettled = false
+      void promise.finally(() => (isSettled = true)).catch(() => {})
+      for (let step = 0; !isSettled && step < 2000; step += 1) await clock.advance(10)
+      return promise
+    }
 
-  const [a, b] = [createNode(optionsOf('a')), new Node(optionsOf('b'))]
-  const status: NodeStatus = a.status
-  expect([status, a.cluster, a.name, a.keyed]).toEqual(['idle', 'office', 'a', true])
-  const seen: { [Name in keyof NodeEvents]: NodeEvents[Name][] } = {
-    change: [],
-    entry: [],
-    member: [],
-    alarm: [],
-  }
-  const onChange = ({ type, detail }: NodeEvent<ChangeEvent>): void =>
-    void (type === 'change' && seen.change.push(detail))
-  b.addEventListener('change', onChange)
-  b.addEventListener('entry', ({ detail }) => void seen.entry.push(detail), {
-    signal: new AbortController().signal,
-  })
-  b.addEventListener('member', ({ detail }) => void seen.member.push(detail), { once: true })
-  b.addEventListener('alarm', ({ detail }) => void seen.alarm.push(detail))
+    const [a, b] = [createNode(optionsOf('a')), new Node(optionsOf('b'))]
+    const status: NodeStatus = a.status
+    expect([status, a.cluster, a.name, a.keyed]).toEqual(['idle', 'office', 'a', true])
+    const seen: { [Name in keyof NodeEvents]: NodeEvents[Name][] } = {
+      change: [],
+      entry: [],
+      member: [],
+      alarm: [],
+    }
+    const onChange = ({ type, detail }: NodeEvent<ChangeEvent>): void =>
+      void (type === 'change' && seen.change.push(detail))
+    b.addEventListener('change', onChange)
+    b.addEventListener('entry', ({ detail }) => void seen.entry.push(detail), {
+      signal: new AbortController().signal,
+    })
+    b.addEventListener('member', ({ detail }) => void seen.member.push(detail), { once: true })
+    b.addEventListener('alarm', ({ detail }) => void seen.alarm.push(detail))
 
-  const prepare = (): Promise<void> => a.set('device_state', 'PJSIP/alice', 'INUSE')
-  const startOptions: StartOptions = { signal: new AbortController().signal, prepare }
-  await letRun(a.start(startOptions))
-  await letRun(b.start())
-  const entity: EntityId = a.entity
-  expect([entity, a.peer, a.addresses()]).toEqual([
-    '02:00:00:00:00:0a',
-    'peer-a',
-    ['/memory/peer-a'],
-  ])
-  const limit: WaitOptions = { signal: AbortSignal.timeout(60_000) }
-  const state: DeviceState = await letRun(
-    b.until((node) => node.get('device_state', 'PJSIP/alice'), limit),
-  )
-  expect(state).toBe('INUSE')
+    const prepare = (): Promise<void> => a.set('device_state', 'PJSIP/alice', 'INUSE')
+    const startOptions: StartOptions = { signal: new AbortController().signal, prepare }
+    await letRun(a.start(startOptions))
+    await letRun(b.start())
+    const entity: EntityId = a.entity
+    expect([entity, a.peer, a.addresses()]).toEqual([
+      '02:00:00:00:00:0a',
+      'peer-a',
+      ['/memory/peer-a'],
+    ])
+    const limit: WaitOptions = { signal: AbortSignal.timeout(60_000) }
+    const state: DeviceState = await letRun(
+      b.until((node) => node.get('device_state', 'PJSIP/alice'), limit),
+    )
+    expect(state).toBe('INUSE')
 
-  const setOptions: SetOptions = { kept: false, time: 1 }
-  await a.set(calls, 'support', 2, setOptions)
-  await a.set(calls, 'kept', 5)
-  await b.set(calls, 'support', 3)
-  const counts: MailboxCounts = { newMessages: 1, oldMessages: 2 }
-  await b.set('mwi', '100@default', counts)
-  await letRun(
-    a.until((node) => node.get(calls, 'support') === 5 && node.get('mwi', '100@default')),
-  )
-  expect([...disk.keys()]).toContain('entry/calls/kept')
-  await expect(a.set(calls, 'bad', 1)).rejects.toMatchObject({
-    code: 'invalid-argument' satisfies ErrorCode,
-  })
+    const setOptions: SetOptions = { kept: false, time: 1 }
+    await a.set(calls, 'support', 2, setOptions)
+    await a.set(calls, 'kept', 5)
+    await b.set(calls, 'support', 3)
+    const counts: MailboxCounts = { newMessages: 1, oldMessages: 2 }
+    await b.set('mwi', '100@default', counts)
+    await letRun(
+      a.until((node) => node.get(calls, 'support') === 5 && node.get('mwi', '100@default')),
+    )
+    expect([...disk.keys()]).toContain('entry/calls/kept')
+    await expect(a.set(calls, 'bad', 1)).rejects.toMatchObject({
+      code: 'invalid-argument' satisfies ErrorCode,
+    })
 
-  const values: ValueView<number>[] = a.list(calls, 'supp*')
-  expect(values).toEqual([{ key: 'support', value: 5 }])
-  const entries: Iterable<EntryView<number>> = a.entries(calls, 'support')
-  expect([...entries]).toMatchObject([
-    { key: 'support', entity, name: 'a', value: 2, time: 1, status: 'self', counted: true },
-    {
+    const values: ValueView<number>[] = a.list(calls, 'supp*')
+    expect(values).toEqual([{ key: 'support', value: 5 }])
+    const entries: Iterable<EntryView<number>> = a.entries(calls, 'support')
+    expect([...entries]).toMatchObject([
+      { key: 'support', entity, name: 'a', value: 2, time: 1, status: 'self', counted: true },
+      {
+        key: 'support',
+        entity: b.entity,
+        name: 'b',
+        value: 3,
+        time: expect.any(Number),
+        status: 'alive',
+        counted: true,
+      },
+    ])
+    const snapshot: ReadonlyMap<string, MailboxCounts> = a.snapshot('mwi')
+    expect(snapshot.get('100@default')).toEqual(counts)
+    const {
+      channel,
+      key,
+      value,
+      entries: reports,
+      rule,
+    }: Explanation = a.explain('device_state', 'PJSIP/alice')
+    expect([channel, key, value, reports.length, rule]).toEqual([
+      'device_state',
+      'PJSIP/alice',
+      'INUSE',
+      1,
+      expect.any(String),
+    ])
+
+    const watchOptions: WatchOptions<typeof calls> = {
+      channel: calls,
+      initial: true,
+      signal: new AbortController().signal,
+    }
+    const watch: AsyncIterableIterator<WatchedChange<number>> = b.watch('supp*', watchOptions)
+    const first = {
+      channel: 'calls',
       key: 'support',
+      before: undefined,
+      after: 5,
+      by: undefined,
+      skipped: 0,
+    }
+    expect(await watch.next()).toMatchObject({ done: false, value: first })
+    expect(await a.unset(calls, 'support')).toBe(true)
+    expect(await letRun(watch.next())).toMatchObject({
+      value: { before: 5, after: 3, by: entity, skipped: 0 },
+    })
+    await watch.return!()
+
+    const [self, other]: MemberView[] = a.members()
+    const role: ChannelRole = { channel: 'calls', publish: true, subscribe: true }
+    const memberStatus: MemberStatus = other!.status
+    expect([self!.status, memberStatus, self!.roundTripMs]).toEqual(['self', 'alive', undefined])
+    expect(other).toMatchObject({
       entity: b.entity,
       name: 'b',
-      value: 3,
-      time: expect.any(Number),
-      status: 'alive',
-      counted: true,
-    },
-  ])
-  const snapshot: ReadonlyMap<string, MailboxCounts> = a.snapshot('mwi')
-  expect(snapshot.get('100@default')).toEqual(counts)
-  const {
-    channel,
-    key,
-    value,
-    entries: reports,
-    rule,
-  }: Explanation = a.explain('device_state', 'PJSIP/alice')
-  expect([channel, key, value, reports.length, rule]).toEqual([
-    'device_state',
-    'PJSIP/alice',
-    'INUSE',
-    1,
-    expect.any(String),
-  ])
-
-  const watchOptions: WatchOptions<typeof calls> = {
-    channel: calls,
-    initial: true,
-    signal: new AbortController().signal,
-  }
-  const watch: AsyncIterableIterator<WatchedChange<number>> = b.watch('supp*', watchOptions)
-  const first = {
-    channel: 'calls',
-    key: 'support',
-    before: undefined,
-    after: 5,
-    by: undefined,
-    skipped: 0,
-  }
-  expect(await watch.next()).toMatchObject({ done: false, value: first })
-  expect(await a.unset(calls, 'support')).toBe(true)
-  expect(await letRun(watch.next())).toMatchObject({
-    value: { before: 5, after: 3, by: entity, skipped: 0 },
-  })
-  await watch.return!()
-
-  const [self, other]: MemberView[] = a.members()
-  const role: ChannelRole = { channel: 'calls', publish: true, subscribe: true }
-  const memberStatus: MemberStatus = other!.status
-  expect([self!.status, memberStatus, self!.roundTripMs]).toEqual(['self', 'alive', undefined])
-  expect(other).toMatchObject({
-    entity: b.entity,
-    name: 'b',
-    peer: 'peer-b',
-    connected: true,
-    addresses: ['/memory/peer-b'],
-    channels: expect.arrayContaining([role]),
-    incarnation: expect.any(Number),
-    statusForMs: expect.any(Number),
-    heardAgoMs: expect.any(Number),
-    complete: true,
-    entries: 2,
-    alarms: [],
-  } satisfies Partial<MemberView>)
-  const channelViews: ChannelView[] = a.channels()
-  expect(channelViews).toContainEqual(
-    expect.objectContaining({ ...role, keys: 2, ownEntries: 1, publishers: 2, subscribers: 2 }),
-  )
-  const stats = {
-    members_alive: 2,
-    connections: 1,
-    entries: 4,
-    own_entries: 2,
-    alarms: 0,
-    own_connections: 1,
-  }
-  expect(a.stats()).toMatchObject(stats)
-
-  const report: CheckReport = await letRun(a.settled(limit))
-  const checked: CheckedMember = { entity: b.entity, name: 'b', verdict: 'agrees', findings: [] }
-  expect(report).toMatchObject({ agreed: true, members: [checked], alarms: [] })
-  expect(await letRun(a.check(limit))).toMatchObject({ agreed: true })
-  const roundTrips: RoundTripOptions = { changes: 2, ...limit }
-  const times: RoundTripReport = await letRun(a.roundTrips(roundTrips))
-  const [timed]: readonly TimedMember[] = times.members
-  expect([
-    times.changes,
-    timed!.entity,
-    timed!.name,
-    timed!.questionMs.length,
-    timed!.changeMs.length,
-  ]).toEqual([2, b.entity, 'b', 2, 2])
-
-  a.usePeers(['10.0.0.7:4001'])
-  await a.useEntity(entityIdOf(3))
-  expect([a.entity, disk.get('entity')]).toEqual([entityIdOf(3), entityIdOf(3)])
-  b.removeEventListener('change', onChange)
-  const stopOptions: StopOptions = { returnMs: 100 }
-  await letRun(a.stop(stopOptions))
-  await letRun(b[Symbol.asyncDispose]())
-  expect(a.status).toBe('stopped')
-
-  const change: ChangeEvent = {
-    channel: 'device_state',
-    key: 'PJSIP/alice',
-    before: undefined,
-    after: 'INUSE',
-    by: entity,
-  }
-  const entry: Omit<EntryEvent, 'time'> = {
-    channel: 'device_state',
-    key: 'PJSIP/alice',
-    entity,
-    value: 'INUSE',
-  }
-  const member: MemberEvent = { entity, name: 'a', from: undefined, to: 'alive' }
-  expect(seen.change).toContainEqual(expect.objectContaining(change))
-  expect(seen.entry).toContainEqual(expect.objectContaining({ ...entry, time: expect.any(Number) }))
-  expect(seen.member).toEqual([expect.objectContaining(member)])
-  expect(lines.join('\n')).toContain('joined the cluster office')
-})
-
-test('alarms and errors have the fields and codes that programs compare', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b]: VirtualServer[] = await cluster.add(2, { entityId: entityIdOf(9) })
-  const alarms: AlarmEvent[] = []
-  a!.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
-  expect(await cluster.until(() => alarms.length > 0, 10_000)).toBeDefined()
-  const conflict = {
-    kind: 'entity-conflict',
-    entity: entityIdOf(9),
-    sentence: expect.any(String),
-    phase: 'begun',
-  } as const
-  expect(alarms).toContainEqual(expect.objectContaining(conflict satisfies AlarmEvent))
-  await b!.stop()
-  expect(
-    await cluster.until(() => alarms.some(({ phase }) => phase === 'over'), 30_000),
-  ).toBeDefined()
-
-  const idle = createNode()
-  const codeOf = (call: () => unknown): ErrorCode | undefined => {
-    try {
-      call()
-    } catch (error) {
-      if (error instanceof LampfieldError) return error.code
+      peer: 'peer-b',
+      connected: true,
+      addresses: ['/memory/peer-b'],
+      channels: expect.arrayContaining([role]),
+      incarnation: expect.any(Number),
+      statusForMs: expect.any(Number),
+      heardAgoMs: expect.any(Number),
+      complete: true,
+      entries: 2,
+      alarms: [],
+    } satisfies Partial<MemberView>)
+    const channelViews: ChannelView[] = a.channels()
+    expect(channelViews).toContainEqual(
+      expect.objectContaining({ ...role, keys: 2, ownEntries: 1, publishers: 2, subscribers: 2 }),
+    )
+    const stats = {
+      members_alive: 2,
+      connections: 1,
+      entries: 4,
+      own_entries: 2,
+      alarms: 0,
+      own_connections: 1,
     }
-    return undefined
-  }
-  const own = new LampfieldError('aborted', 'a reason', { cause: 1 })
-  expect([own.name, own.message, own.cause]).toEqual(['LampfieldError', 'a reason', 1])
-  expect(codeOf(() => idle.entity)).toBe('not-running' satisfies ErrorCode)
-  expect(codeOf(() => createNode({ cluster: '' }))).toBe('invalid-argument' satisfies ErrorCode)
-  expect(codeOf(() => a!.node.get('presence', 'x'))).toBe('channel-closed' satisfies ErrorCode)
-  await expect(a!.node.set('mwi', '1@a', 1 as never)).rejects.toMatchObject({
-    code: 'invalid-argument',
-  })
-  // Programs that name a code must still compile.
-  const others: readonly ErrorCode[] = [
-    'data-directory-in-use',
-    'data-directory-unusable',
-    'store-damaged',
-    'not-kept',
-    'address-unusable',
-    'file-invalid',
-    'limit-reached',
-    'peer-unreachable',
-  ]
-  const kinds: readonly AlarmEvent['kind'][] = [
-    'entity-conflict',
-    'entry-limit',
-    'not-kept',
-    'channel-differs',
-  ]
-  expect(others.length + kinds.length).toBe(12)
-})
+    expect(a.stats()).toMatchObject(stats)
 
-test('reducers and device states keep their names and results', () => {
-  const entriesOf = <Value>(...values: [Value, ...Value[]]): Entries<Value> =>
-    values.map((value, index): Entry<Value> => ({
-      entity: entityIdOf(index + 1),
-      value,
-      time: index,
-    })) as unknown as Entries<Value>
-  const spread: Reducer<number, { readonly low: number; readonly high: number }> = {
-    name: 'spread',
-    reduce: (entries) => ({ low: minReducer.reduce(entries), high: maxReducer.reduce(entries) }),
-    explain: (entries) => `${entries.length} servers`,
-  }
-  const ranges = defineChannel({ name: 'ranges', value: isFiniteNumber, reducer: spread })
-  const any: AnyChannel = ranges
-  const value: ValueOf<typeof ranges> = 4
-  const summary: SummaryOf<typeof ranges> = spread.reduce(entriesOf<number>(value, 1))
-  expect([any.name, summary, spread.explain!(entriesOf(1))]).toEqual([
-    'ranges',
-    { low: 1, high: 4 },
-    '1 servers',
-  ])
-  expect(sumReducer.reduce(entriesOf(1, 2))).toBe(3)
-  expect(latestReducer<string>().reduce(entriesOf('old', 'new'))).toBe('new')
-  expect(deviceStateReducer.reduce(entriesOf<DeviceState>('RINGING', 'INUSE'))).toBe('RINGINUSE')
-  expect(deviceStateReducer.explain!(entriesOf<DeviceState>('BUSY', 'INUSE'))).toContain('BUSY')
-  const names = [deviceStateReducer, latestReducer(), sumReducer, maxReducer, minReducer].map(
-    ({ name }) => name,
-  )
-  expect(names).toEqual(['asterisk', 'latest', 'sum', 'max', 'min'])
-  const states = [
-    'UNKNOWN',
-    'NOT_INUSE',
-    'INUSE',
-    'BUSY',
-    'INVALID',
-    'UNAVAILABLE',
-    'RINGING',
-    'RINGINUSE',
-    'ONHOLD',
-  ]
-  expect(deviceStates.slice(0, 9)).toEqual(states)
-  assertReducerLaws(spread, (random) => random(), { seed: 1, runs: 10 })
-  class Bell extends TypedEventTarget<{ ring: number }> {
-    ring(): void {
-      this.emit('ring', 3)
+    const report: CheckReport = await letRun(a.settled(limit))
+    const checked: CheckedMember = { entity: b.entity, name: 'b', verdict: 'agrees', findings: [] }
+    expect(report).toMatchObject({ agreed: true, members: [checked], alarms: [] })
+    expect(await letRun(a.check(limit))).toMatchObject({ agreed: true })
+    const roundTrips: RoundTripOptions = { changes: 2, ...limit }
+    const times: RoundTripReport = await letRun(a.roundTrips(roundTrips))
+    const [timed]: readonly TimedMember[] = times.members
+    expect([
+      times.changes,
+      timed!.entity,
+      timed!.name,
+      timed!.questionMs.length,
+      timed!.changeMs.length,
+    ]).toEqual([2, b.entity, 'b', 2, 2])
+
+    a.usePeers(['10.0.0.7:4001'])
+    await a.useEntity(entityIdOf(3))
+    expect([a.entity, disk.get('entity')]).toEqual([entityIdOf(3), entityIdOf(3)])
+    b.removeEventListener('change', onChange)
+    const stopOptions: StopOptions = { returnMs: 100 }
+    await letRun(a.stop(stopOptions))
+    await letRun(b[Symbol.asyncDispose]())
+    expect(a.status).toBe('stopped')
+
+    const change: ChangeEvent = {
+      channel: 'device_state',
+      key: 'PJSIP/alice',
+      before: undefined,
+      after: 'INUSE',
+      by: entity,
     }
-  }
-  const bell = new Bell()
-  let rings = 0
-  bell.addEventListener('ring', ({ detail }) => void (rings += detail))
-  bell.ring()
-  expect(rings).toBe(3)
-})
+    const entry: Omit<EntryEvent, 'time'> = {
+      channel: 'device_state',
+      key: 'PJSIP/alice',
+      entity,
+      value: 'INUSE',
+    }
+    const member: MemberEvent = { entity, name: 'a', from: undefined, to: 'alive' }
+    expect(seen.change).toContainEqual(expect.objectContaining(change))
+    expect(seen.entry).toContainEqual(
+      expect.objectContaining({ ...entry, time: expect.any(Number) }),
+    )
+    expect(seen.member).toEqual([expect.objectContaining(member)])
+    expect(lines.join('\n')).toContain('joined the cluster office')
+  })
 
-test('tests of programs have their virtual cluster as before', async () => {
-  expect(seededRandom(1)()).toBe(seededRandom(1)())
-  const cluster = new VirtualCluster({ seed: 7 })
-  const { hub, clock }: { readonly hub: VirtualLan; readonly clock: VirtualClock } = cluster
-  const cancel: Cancel = clock.after(1, () => expect.unreachable())
-  cancel()
-  await clock.advance(5, () => {})
-  const [a, b] = await cluster.add(2)
-  expect(await cluster.settle()).toBeDefined()
-  await cluster.letRun(a!.node.set('device_state', 'Custom:a', 'INUSE'))
-  const shows = (state: DeviceState | undefined) => (): boolean =>
-    b!.node.get('device_state', 'Custom:a') === state
-  expect(await cluster.until(shows('INUSE'), 1000, 5)).toBeDefined()
-  for (const cut of [
-    () => hub.cut('server1', 'server2'),
-    () => hub.partition(['server1'], ['server2']),
-  ]) {
-    cut()
-    expect(hub.isCut('server1', 'server2')).toBe(true)
+  test('keeps the fields and codes of alarms and errors', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b]: VirtualServer[] = await cluster.add(2, { entityId: entityIdOf(9) })
+    const alarms: AlarmEvent[] = []
+    a!.node.addEventListener('alarm', ({ detail }) => void alarms.push(detail))
+    expect(await cluster.until(() => alarms.length > 0, 10_000)).toBeDefined()
+    const conflict = {
+      kind: 'entity-conflict',
+      entity: entityIdOf(9),
+      sentence: expect.any(String),
+      phase: 'begun',
+    } as const
+    expect(alarms).toContainEqual(expect.objectContaining(conflict satisfies AlarmEvent))
+    await b!.stop()
+    expect(
+      await cluster.until(() => alarms.some(({ phase }) => phase === 'over'), 30_000),
+    ).toBeDefined()
+
+    const idle = createNode()
+    const codeOf = (call: () => unknown): ErrorCode | undefined => {
+      try {
+        call()
+      } catch (error) {
+        if (error instanceof LampfieldError) return error.code
+      }
+      return undefined
+    }
+    const own = new LampfieldError('aborted', 'a reason', { cause: 1 })
+    expect([own.name, own.message, own.cause]).toEqual(['LampfieldError', 'a reason', 1])
+    expect(codeOf(() => idle.entity)).toBe('not-running' satisfies ErrorCode)
+    expect(codeOf(() => createNode({ cluster: '' }))).toBe('invalid-argument' satisfies ErrorCode)
+    expect(codeOf(() => a!.node.get('presence', 'x'))).toBe('channel-closed' satisfies ErrorCode)
+    await expect(a!.node.set('mwi', '1@a', 1 as never)).rejects.toMatchObject({
+      code: 'invalid-argument',
+    })
+    // Programs that name a code must still compile.
+    const others: readonly ErrorCode[] = [
+      'data-directory-in-use',
+      'data-directory-unusable',
+      'store-damaged',
+      'not-kept',
+      'address-unusable',
+      'file-invalid',
+      'limit-reached',
+      'peer-unreachable',
+    ]
+    const kinds: readonly AlarmEvent['kind'][] = [
+      'entity-conflict',
+      'entry-limit',
+      'not-kept',
+      'channel-differs',
+    ]
+    expect(others.length + kinds.length).toBe(12)
+  })
+
+  test('keeps the names and results of reducers and device states', () => {
+    const entriesOf = <Value>(...values: [Value, ...Value[]]): Entries<Value> =>
+      values.map((value, index): Entry<Value> => ({
+        entity: entityIdOf(index + 1),
+        value,
+        time: index,
+      })) as unknown as Entries<Value>
+    const spread: Reducer<number, { readonly low: number; readonly high: number }> = {
+      name: 'spread',
+      reduce: (entries) => ({ low: minReducer.reduce(entries), high: maxReducer.reduce(entries) }),
+      explain: (entries) => `${entries.length} servers`,
+    }
+    const ranges = defineChannel({ name: 'ranges', value: isFiniteNumber, reducer: spread })
+    const any: AnyChannel = ranges
+    const value: ValueOf<typeof ranges> = 4
+    const summary: SummaryOf<typeof ranges> = spread.reduce(entriesOf<number>(value, 1))
+    expect([any.name, summary, spread.explain!(entriesOf(1))]).toEqual([
+      'ranges',
+      { low: 1, high: 4 },
+      '1 servers',
+    ])
+    expect(sumReducer.reduce(entriesOf(1, 2))).toBe(3)
+    expect(latestReducer<string>().reduce(entriesOf('old', 'new'))).toBe('new')
+    expect(deviceStateReducer.reduce(entriesOf<DeviceState>('RINGING', 'INUSE'))).toBe('RINGINUSE')
+    expect(deviceStateReducer.explain!(entriesOf<DeviceState>('BUSY', 'INUSE'))).toContain('BUSY')
+    const names = [deviceStateReducer, latestReducer(), sumReducer, maxReducer, minReducer].map(
+      ({ name }) => name,
+    )
+    expect(names).toEqual(['asterisk', 'latest', 'sum', 'max', 'min'])
+    const states = [
+      'UNKNOWN',
+      'NOT_INUSE',
+      'INUSE',
+      'BUSY',
+      'INVALID',
+      'UNAVAILABLE',
+      'RINGING',
+      'RINGINUSE',
+      'ONHOLD',
+    ]
+    expect(deviceStates.slice(0, 9)).toEqual(states)
+    assertReducerLaws(spread, (random) => random(), { seed: 1, runs: 10 })
+    class Bell extends TypedEventTarget<{ ring: number }> {
+      ring(): void {
+        this.emit('ring', 3)
+      }
+    }
+    const bell = new Bell()
+    let rings = 0
+    bell.addEventListener('ring', ({ detail }) => void (rings += detail))
+    bell.ring()
+    expect(rings).toBe(3)
+  })
+
+  test('keeps the virtual cluster', async () => {
+    expect(seededRandom(1)()).toBe(seededRandom(1)())
+    const cluster = new VirtualCluster({ seed: 7 })
+    const { hub, clock }: { readonly hub: VirtualLan; readonly clock: VirtualClock } = cluster
+    const cancel: Cancel = clock.after(1, () => expect.unreachable())
+    cancel()
+    await clock.advance(5, () => {})
+    const [a, b] = await cluster.add(2)
+    expect(await cluster.settle()).toBeDefined()
+    await cluster.letRun(a!.node.set('device_state', 'Custom:a', 'INUSE'))
+    const shows = (state: DeviceState | undefined) => (): boolean =>
+      b!.node.get('device_state', 'Custom:a') === state
+    expect(await cluster.until(shows('INUSE'), 1000, 5)).toBeDefined()
+    for (const cut of [
+      () => hub.cut('server1', 'server2'),
+      () => hub.partition(['server1'], ['server2']),
+    ]) {
+      cut()
+      expect(hub.isCut('server1', 'server2')).toBe(true)
+      expect(await cluster.until(shows(undefined), 30_000)).toBeDefined()
+      hub.heal()
+      expect(await cluster.until(shows('INUSE'), 30_000)).toBeDefined()
+    }
+    hub.loss = 0.1
+    expect([hub.loss, hub.changedAt > 0]).toEqual([0.1, true])
+    hub.pause('server1')
+    await cluster.pass(100)
+    hub.resume('server1')
+    a!.kill({ power: true })
     expect(await cluster.until(shows(undefined), 30_000)).toBeDefined()
-    hub.heal()
+    a!.clockOffsetMs = -1000
+    a!.workMs = 0
+    expect([
+      a!.name,
+      a!.options.entityId,
+      a!.disk.has('entry/device_state/Custom:a'),
+      a!.cluster,
+    ]).toEqual(['server1', entityIdOf(1), true, cluster])
+    await a!.start({}, (node) => expect(node.status).toBe('idle'))
     expect(await cluster.until(shows('INUSE'), 30_000)).toBeDefined()
-  }
-  hub.loss = 0.1
-  expect([hub.loss, hub.changedAt > 0]).toEqual([0.1, true])
-  hub.pause('server1')
-  await cluster.pass(100)
-  hub.resume('server1')
-  a!.kill({ power: true })
-  expect(await cluster.until(shows(undefined), 30_000)).toBeDefined()
-  a!.clockOffsetMs = -1000
-  a!.workMs = 0
-  expect([
-    a!.name,
-    a!.options.entityId,
-    a!.disk.has('entry/device_state/Custom:a'),
-    a!.cluster,
-  ]).toEqual(['server1', entityIdOf(1), true, cluster])
-  await a!.start({}, (node) => expect(node.status).toBe('idle'))
-  expect(await cluster.until(shows('INUSE'), 30_000)).toBeDefined()
-  expect([cluster.servers.length, cluster.random() < 1]).toEqual([2, true])
-  await a!.stop({ returnMs: 0 })
-})
+    expect([cluster.servers.length, cluster.random() < 1]).toEqual([2, true])
+    await a!.stop({ returnMs: 0 })
+  })
 
-test('this file compiles, so each type is still there', () => {
-  const root = join(import.meta.dirname, '../..')
-  execFileSync(
-    process.execPath,
-    [join(root, 'node_modules/typescript/bin/tsc'), '-p', import.meta.dirname],
-    { stdio: 'pipe' },
-  )
+  test('keeps each type', () => {
+    const root = join(import.meta.dirname, '../..')
+    execFileSync(
+      process.execPath,
+      [join(root, 'node_modules/typescript/bin/tsc'), '-p', import.meta.dirname],
+      { stdio: 'pipe' },
+    )
+  })
 })

@@ -9,7 +9,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { run } from '../../src/cli/program.ts'
 import { cli, type CliResult } from '../support/cli.ts'
 import { freePort, makeDirectory } from '../support/machine.ts'
@@ -88,130 +88,6 @@ afterAll(async () => {
   process.emit('SIGUSR2')
   expect(await running).toMatchObject({ code: 0, err: '' })
   silentAsterisk.close()
-})
-
-test('each setting of the file is known, and listings name it', async () => {
-  const views = JSON.parse((await lampfield('settings --json')).out) as {
-    name: string
-    value: string
-    source: string
-  }[]
-  let section = ''
-  for (const [index, line] of readFileSync(conf, 'utf8').trim().split('\n').entries()) {
-    const [key = '', value] = line.split(' = ')
-    if (value === undefined) section = line === '[general]' ? '' : `${line.slice(1, -1)}.`
-    else {
-      expect(views, line).toContainEqual({
-        name: section + key,
-        value: expect.any(String),
-        source: `${conf}:${index + 1}`,
-      })
-    }
-  }
-  expect(await cli(['config', 'check', conf, '--json'])).toMatchObject({ code: 0, out: '[]\n' })
-})
-
-test('each flag of start and each variable is known', async () => {
-  const flags =
-    '--cluster office --entity-id auto --name x --listen 127.0.0.1:0 --peer 127.0.0.1:9 127.0.0.1:10 --mdns no ' +
-    '--no-mdns --key-file none --http none --http-token-file none --publish-event mwi --subscribe-event mwi --entries-max 1 ' +
-    '--log-level info --log-format auto --heartbeat-ms wrong'
-  const args = ['--config', conf, '--data-dir', dataDirectory, ...flags.split(' ')]
-  const fault = 'lampfield: --heartbeat-ms: "wrong" is not a whole number from 100 to 60000\n'
-  expect(await cli(['start', ...args])).toEqual({ code: 2, out: '', err: fault })
-
-  const variables =
-    'CLUSTER ENTITY_ID NAME DATA_DIR LISTEN PEER MDNS KEY_FILE HTTP HTTP_TOKEN_FILE PUBLISH_EVENT SUBSCRIBE_EVENT HEARTBEAT_MS ENTRIES_MAX ' +
-    'LOG_LEVEL LOG_FORMAT HINTS_HINT REDUCERS_LATEST HOOKS_ON_CHANGE HOOKS_CHANNEL HOOKS_PATTERN HOOKS_CONCURRENCY HOOKS_TIME_LIMIT_S ' +
-    'ASTERISK_MODE ASTERISK_SIP_LISTEN ASTERISK_ASTERISK ASTERISK_NAME ASTERISK_USERNAME ASTERISK_PASSWORD ASTERISK_DEVICES_IN ' +
-    'ASTERISK_DEVICES_OUT ASTERISK_MAILBOXES_IN ASTERISK_MAILBOXES_OUT'
-  // An empty variable has no effect, and an unknown one gives a warning.
-  const env = {
-    LAMPFIELD_CONFIG: conf,
-    ...Object.fromEntries(variables.split(' ').map((name) => [`LAMPFIELD_${name}`, ''])),
-  }
-  const stdout = new PassThrough()
-  expect(
-    await run(['config', 'check', '--json'], {
-      env,
-      stdin: Readable.from([]),
-      stdout,
-      stderr: stdout,
-    }),
-  ).toBe(0)
-  expect(await text(stdout.end())).toBe('[]\n')
-})
-
-test('each command works as it was typed', async () => {
-  const lines = `set PJSIP/alice INUSE
-mwi set 100@default 2 1
-members --json
-channels --json
-devices PJSIP/* --json
-get PJSIP/alice --json
-mailboxes --json
-mwi get 100@default --json
-hints --json
-explain PJSIP/alice --channel device_state --since 1h --json
-bench --changes 1 --json
-settings --json
-asterisk config --config ${conf}
-config sample
-config check ${conf} --json
-systemd --user nobody --config ${conf}
-completion bash
-completion zsh
-completion fish
-manual
-demo --help
-watch --help
-unset PJSIP/alice
-mwi unset 100@default`
-  for (const line of lines.split('\n')) {
-    expect(await lampfield(line), line).toMatchObject({ code: 0, err: '' })
-  }
-  // They find something to complain about: no other server, and an Asterisk that does not answer.
-  for (const line of ['check --others 1 --json', 'asterisk status --json']) {
-    await until(async () => (await lampfield(line)).code === 1)
-    expect(JSON.parse((await lampfield(line)).out), line).toBeTypeOf('object')
-  }
-  const unreadable = {
-    code: 2,
-    err: expect.stringMatching(/^lampfield: \/nowhere: the configuration file cannot be read/),
-  }
-  for (const flag of ['--yes', '--undo']) {
-    expect(await lampfield(`asterisk setup ${flag} --config /nowhere`)).toMatchObject(unreadable)
-  }
-  const watch = [
-    'watch',
-    'Custom:*',
-    '--channel',
-    'device_state',
-    '--json',
-    '--data-dir',
-    '/nowhere',
-  ]
-  expect(await cli(watch)).toMatchObject({ code: 1, err: expect.stringContaining('no node runs') })
-
-  const ofAsterisk = `core show hints
-core show hint 1234
-clm show members
-corosync show members
-evt show event channels
-core show settings
-core show version
-core set debug 1
-core set debug off
-devstate change Custom:night INUSE
-devstate list
-core show help`
-  expect(await lampfield('console', `${ofAsterisk}\nexit\n`)).toMatchObject({
-    code: 0,
-    out: expect.not.stringContaining('No such command'),
-  })
-  for (const line of ofAsterisk.split('\n')) {
-    expect(await cli(['-rx', line, '--data-dir', dataDirectory]), line).toMatchObject({ code: 0 })
-  }
 })
 
 const [string, number, boolean, list] = [
@@ -335,79 +211,208 @@ const http = (path: string, method = 'GET'): Promise<Response> =>
     headers: { authorization: `Bearer ${token}` },
   })
 
-test('each route answers as before', async () => {
-  for (const [request, expected] of routes) {
-    const [method, path = ''] = request.split(' ')
-    await until(async () => path !== '/readyz' || (await http(path)).ok)
-    const response = await http(path, method)
-    const body = await response.text()
-    expect([response.status, response.headers.get('lampfield-api')], request).toEqual([
-      expected === '' ? 204 : 200,
-      '2',
-    ])
-    if (expected === '') expect(body, request).toBe('')
-    else expect({ answer: JSON.parse(body) }, request).toMatchObject({ answer: expected })
-  }
-  const problem = {
-    type: 'about:blank',
-    title: 'Not Found',
-    status: 404,
-    detail: string,
-    code: 'not-found',
-  }
-  expect(await (await http('/api/v1/mailboxes/nobody')).json()).toMatchObject(problem)
-})
-
-test('an event stream takes each parameter, and tells each kind of event', async () => {
-  const query =
-    'types=change,entry,member,alarm&channel=device_state&pattern=Custom:*&snapshot=true&gatherMs=0&lastEventId=none'
-  const { body } = await http(`/api/v1/events?${query}`)
-  await lampfield('set Custom:event INUSE')
-  let read = ''
-  for await (const part of body!) {
-    if (/event: change[^]*\n\n/.test((read += Buffer.from(part).toString()))) break
-  }
-  const dataOf = (type: string): unknown =>
-    JSON.parse(new RegExp(`event: ${type}\\ndata: (.*)`).exec(read)?.[1] ?? 'null')
-  const at = { timestamp: string, ...keyOf('Custom:event') }
-  expect(dataOf('change')).toMatchObject({
-    type: 'change',
-    ...at,
-    before: null,
-    after: 'INUSE',
-    by: string,
-    byName: 'pbx7',
+describe("the daemon's interface of 0.2", () => {
+  test('keeps each setting', async () => {
+    const views = JSON.parse((await lampfield('settings --json')).out) as {
+      name: string
+      value: string
+      source: string
+    }[]
+    let section = ''
+    for (const [index, line] of readFileSync(conf, 'utf8').trim().split('\n').entries()) {
+      const [key = '', value] = line.split(' = ')
+      if (value === undefined) section = line === '[general]' ? '' : `${line.slice(1, -1)}.`
+      else {
+        expect(views, line).toContainEqual({
+          name: section + key,
+          value: expect.any(String),
+          source: `${conf}:${index + 1}`,
+        })
+      }
+    }
+    expect(await cli(['config', 'check', conf, '--json'])).toMatchObject({ code: 0, out: '[]\n' })
   })
-  expect(dataOf('entry')).toMatchObject({
-    type: 'entry',
-    ...at,
-    entity: string,
-    entityName: 'pbx7',
-    value: 'INUSE',
-    time: number,
-  })
-})
 
-test('each metric keeps its name', async () => {
-  const names =
-    'info open_cluster members_alive connections entries own_entries alarms messages_in messages_out bytes_in bytes_out questions hook_runs ' +
-    'hook_failures hook_changes_dropped asterisk_problems asterisk_received asterisk_published asterisk_malformed asterisk_refused ' +
-    'event_streams http_refused members member_complete member_entries member_round_trip_seconds'
-  const metrics = await (await http('/metrics')).text()
-  for (const name of names.split(' ')) {
-    expect(metrics).toMatch(new RegExp(`^# TYPE lampfield_${name} `, 'm'))
-  }
-  expect(metrics).toMatch(
-    /^lampfield_info\{name="pbx7",entity="02:00:00:00:00:07",cluster="office",version=".+"/m,
-  )
-  expect(metrics).toMatch(/^lampfield_members\{status="self"\} 1$/m)
-  for (const name of [
-    'process_cpu_seconds_total',
-    'process_resident_memory_bytes',
-    'nodejs_eventloop_lag_seconds',
-  ]) {
-    expect(metrics).toMatch(new RegExp(`^${name} `, 'm'))
-  }
-  const stats = (await (await http('/api/v1/stats')).json()) as object
-  expect(Object.keys(stats)).toEqual(expect.arrayContaining(names.split(' ').slice(2, -4)))
+  test('keeps each flag of start and each variable', async () => {
+    const flags =
+      '--cluster office --entity-id auto --name x --listen 127.0.0.1:0 --peer 127.0.0.1:9 127.0.0.1:10 --mdns no ' +
+      '--no-mdns --key-file none --http none --http-token-file none --publish-event mwi --subscribe-event mwi --entries-max 1 ' +
+      '--log-level info --log-format auto --heartbeat-ms wrong'
+    const args = ['--config', conf, '--data-dir', dataDirectory, ...flags.split(' ')]
+    const fault = 'lampfield: --heartbeat-ms: "wrong" is not a whole number from 100 to 60000\n'
+    expect(await cli(['start', ...args])).toEqual({ code: 2, out: '', err: fault })
+
+    const variables =
+      'CLUSTER ENTITY_ID NAME DATA_DIR LISTEN PEER MDNS KEY_FILE HTTP HTTP_TOKEN_FILE PUBLISH_EVENT SUBSCRIBE_EVENT HEARTBEAT_MS ENTRIES_MAX ' +
+      'LOG_LEVEL LOG_FORMAT HINTS_HINT REDUCERS_LATEST HOOKS_ON_CHANGE HOOKS_CHANNEL HOOKS_PATTERN HOOKS_CONCURRENCY HOOKS_TIME_LIMIT_S ' +
+      'ASTERISK_MODE ASTERISK_SIP_LISTEN ASTERISK_ASTERISK ASTERISK_NAME ASTERISK_USERNAME ASTERISK_PASSWORD ASTERISK_DEVICES_IN ' +
+      'ASTERISK_DEVICES_OUT ASTERISK_MAILBOXES_IN ASTERISK_MAILBOXES_OUT'
+    // An empty variable has no effect, and an unknown one gives a warning.
+    const env = {
+      LAMPFIELD_CONFIG: conf,
+      ...Object.fromEntries(variables.split(' ').map((name) => [`LAMPFIELD_${name}`, ''])),
+    }
+    const stdout = new PassThrough()
+    expect(
+      await run(['config', 'check', '--json'], {
+        env,
+        stdin: Readable.from([]),
+        stdout,
+        stderr: stdout,
+      }),
+    ).toBe(0)
+    expect(await text(stdout.end())).toBe('[]\n')
+  })
+
+  test('keeps each command', async () => {
+    const lines = `set PJSIP/alice INUSE
+mwi set 100@default 2 1
+members --json
+channels --json
+devices PJSIP/* --json
+get PJSIP/alice --json
+mailboxes --json
+mwi get 100@default --json
+hints --json
+explain PJSIP/alice --channel device_state --since 1h --json
+bench --changes 1 --json
+settings --json
+asterisk config --config ${conf}
+config sample
+config check ${conf} --json
+systemd --user nobody --config ${conf}
+completion bash
+completion zsh
+completion fish
+manual
+demo --help
+watch --help
+unset PJSIP/alice
+mwi unset 100@default`
+    for (const line of lines.split('\n')) {
+      expect(await lampfield(line), line).toMatchObject({ code: 0, err: '' })
+    }
+    // They find something to complain about: no other server, and an Asterisk that does not answer.
+    for (const line of ['check --others 1 --json', 'asterisk status --json']) {
+      await until(async () => (await lampfield(line)).code === 1)
+      expect(JSON.parse((await lampfield(line)).out), line).toBeTypeOf('object')
+    }
+    const unreadable = {
+      code: 2,
+      err: expect.stringMatching(/^lampfield: \/nowhere: the configuration file cannot be read/),
+    }
+    for (const flag of ['--yes', '--undo']) {
+      expect(await lampfield(`asterisk setup ${flag} --config /nowhere`)).toMatchObject(unreadable)
+    }
+    const watch = [
+      'watch',
+      'Custom:*',
+      '--channel',
+      'device_state',
+      '--json',
+      '--data-dir',
+      '/nowhere',
+    ]
+    expect(await cli(watch)).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('no node runs'),
+    })
+
+    const ofAsterisk = `core show hints
+core show hint 1234
+clm show members
+corosync show members
+evt show event channels
+core show settings
+core show version
+core set debug 1
+core set debug off
+devstate change Custom:night INUSE
+devstate list
+core show help`
+    expect(await lampfield('console', `${ofAsterisk}\nexit\n`)).toMatchObject({
+      code: 0,
+      out: expect.not.stringContaining('No such command'),
+    })
+    for (const line of ofAsterisk.split('\n')) {
+      expect(await cli(['-rx', line, '--data-dir', dataDirectory]), line).toMatchObject({ code: 0 })
+    }
+  })
+
+  test('keeps each route', async () => {
+    for (const [request, expected] of routes) {
+      const [method, path = ''] = request.split(' ')
+      await until(async () => path !== '/readyz' || (await http(path)).ok)
+      const response = await http(path, method)
+      const body = await response.text()
+      expect([response.status, response.headers.get('lampfield-api')], request).toEqual([
+        expected === '' ? 204 : 200,
+        '2',
+      ])
+      if (expected === '') expect(body, request).toBe('')
+      else expect({ answer: JSON.parse(body) }, request).toMatchObject({ answer: expected })
+    }
+    const problem = {
+      type: 'about:blank',
+      title: 'Not Found',
+      status: 404,
+      detail: string,
+      code: 'not-found',
+    }
+    expect(await (await http('/api/v1/mailboxes/nobody')).json()).toMatchObject(problem)
+  })
+
+  test('keeps the parameters and events of the event stream', async () => {
+    const query =
+      'types=change,entry,member,alarm&channel=device_state&pattern=Custom:*&snapshot=true&gatherMs=0&lastEventId=none'
+    const { body } = await http(`/api/v1/events?${query}`)
+    await lampfield('set Custom:event INUSE')
+    let read = ''
+    for await (const part of body!) {
+      if (/event: change[^]*\n\n/.test((read += Buffer.from(part).toString()))) break
+    }
+    const dataOf = (type: string): unknown =>
+      JSON.parse(new RegExp(`event: ${type}\\ndata: (.*)`).exec(read)?.[1] ?? 'null')
+    const at = { timestamp: string, ...keyOf('Custom:event') }
+    expect(dataOf('change')).toMatchObject({
+      type: 'change',
+      ...at,
+      before: null,
+      after: 'INUSE',
+      by: string,
+      byName: 'pbx7',
+    })
+    expect(dataOf('entry')).toMatchObject({
+      type: 'entry',
+      ...at,
+      entity: string,
+      entityName: 'pbx7',
+      value: 'INUSE',
+      time: number,
+    })
+  })
+
+  test('keeps each metric', async () => {
+    const names =
+      'info open_cluster members_alive connections entries own_entries alarms messages_in messages_out bytes_in bytes_out questions hook_runs ' +
+      'hook_failures hook_changes_dropped asterisk_problems asterisk_received asterisk_published asterisk_malformed asterisk_refused ' +
+      'event_streams http_refused members member_complete member_entries member_round_trip_seconds'
+    const metrics = await (await http('/metrics')).text()
+    for (const name of names.split(' ')) {
+      expect(metrics).toMatch(new RegExp(`^# TYPE lampfield_${name} `, 'm'))
+    }
+    expect(metrics).toMatch(
+      /^lampfield_info\{name="pbx7",entity="02:00:00:00:00:07",cluster="office",version=".+"/m,
+    )
+    expect(metrics).toMatch(/^lampfield_members\{status="self"\} 1$/m)
+    for (const name of [
+      'process_cpu_seconds_total',
+      'process_resident_memory_bytes',
+      'nodejs_eventloop_lag_seconds',
+    ]) {
+      expect(metrics).toMatch(new RegExp(`^${name} `, 'm'))
+    }
+    const stats = (await (await http('/api/v1/stats')).json()) as object
+    expect(Object.keys(stats)).toEqual(expect.arrayContaining(names.split(' ').slice(2, -4)))
+  })
 })

@@ -6,7 +6,7 @@ import { promisify } from 'node:util'
 import { build } from 'esbuild'
 import type { AnyChannel, Node } from 'lampfield'
 import { assertReducerLaws, VirtualCluster } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { makeDirectory } from '../support/machine.ts'
 import { lampServer } from './lamp-page.ts'
 import { majority, services } from './own-reducer.ts'
@@ -22,65 +22,67 @@ async function startCluster(...channels: AnyChannel[]) {
   return { servers, nodes, eventually }
 }
 
-test('load of workers: a sum and a maximum, without workers that have ended', async () => {
-  const { servers, nodes, eventually } = await startCluster(jobs, longestWait)
-  const [a, b, c] = nodes
-  await report(a, 'mail', { jobs: 2, waitMs: 40 })
-  await report(b, 'mail', { jobs: 3, waitMs: 900 })
-  await eventually(() => summary(c)[0] === 'mail: 5 jobs, longest wait 900 ms')
-  servers[1]!.kill()
-  await eventually(() => summary(c)[0] === 'mail: 2 jobs, longest wait 40 ms')
-})
-
-test('a reducer of your own: the majority counts', async () => {
-  assertReducerLaws(majority, (random) => (random() < 0.5 ? 'up' : 'down'), { seed: 1 })
-  const { nodes, eventually } = await startCluster(services)
-  for (const [index, node] of nodes.entries()) {
-    await node.set(services, 'dns', index === 0 ? 'down' : 'up')
-  }
-  await eventually(() => nodes[0].get(services, 'dns')?.up === 2)
-  expect(nodes[0].get(services, 'dns')).toEqual({ state: 'up', up: 2, down: 1 })
-  expect(nodes[0].explain(services, 'dns').rule).toBe('2 servers report up and 1 report down.')
-})
-
-test('a web server shows changes in a browser as they happen', async () => {
-  const { nodes } = await startCluster()
-  const [node] = nodes
-  await node.set('device_state', 'PJSIP/alice', 'INUSE')
-  const server = lampServer(node).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const base = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-  expect(await (await fetch(base)).text()).toContain("new EventSource('/changes')")
-  const leaving = new AbortController()
-  const { body } = await fetch(`${base}/changes`, { signal: leaving.signal })
-  const reader = body!.pipeThrough(new TextDecoderStream()).getReader()
-  const next = async (): Promise<unknown> =>
-    JSON.parse((await reader.read()).value!.replace(/^data: /, ''))
-  expect(await next()).toMatchObject({ key: 'PJSIP/alice', after: 'INUSE' })
-  await node.set('device_state', 'PJSIP/alice', 'BUSY')
-  expect(await next()).toMatchObject({ key: 'PJSIP/alice', before: 'INUSE', after: 'BUSY' })
-  leaving.abort()
-  server.close()
-  server.closeAllConnections()
-  await once(server, 'close')
-})
-
-test('a program runs as one file without node_modules, its two nodes find each other by address, and it ends by itself', async () => {
-  const outfile = join(makeDirectory(), 'program.mjs')
-  // Some libraries are CommonJS, so the file needs `require`.
-  const banner = {
-    js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
-  }
-  const program = join(import.meta.dirname, 'two-nodes.ts')
-  await build({
-    entryPoints: [program],
-    outfile,
-    bundle: true,
-    platform: 'node',
-    format: 'esm',
-    banner,
-    logLevel: 'error',
+describe('the example', () => {
+  test('worker-load counts only live workers', async () => {
+    const { servers, nodes, eventually } = await startCluster(jobs, longestWait)
+    const [a, b, c] = nodes
+    await report(a, 'mail', { jobs: 2, waitMs: 40 })
+    await report(b, 'mail', { jobs: 3, waitMs: 900 })
+    await eventually(() => summary(c)[0] === 'mail: 5 jobs, longest wait 900 ms')
+    servers[1]!.kill()
+    await eventually(() => summary(c)[0] === 'mail: 2 jobs, longest wait 40 ms')
   })
-  const { stdout } = await promisify(execFile)(process.execPath, [outfile], { timeout: 110_000 })
-  expect(stdout).toBe('second shows INUSE\nand nothing once first has left\n')
+
+  test('own-reducer follows the majority', async () => {
+    assertReducerLaws(majority, (random) => (random() < 0.5 ? 'up' : 'down'), { seed: 1 })
+    const { nodes, eventually } = await startCluster(services)
+    for (const [index, node] of nodes.entries()) {
+      await node.set(services, 'dns', index === 0 ? 'down' : 'up')
+    }
+    await eventually(() => nodes[0].get(services, 'dns')?.up === 2)
+    expect(nodes[0].get(services, 'dns')).toEqual({ state: 'up', up: 2, down: 1 })
+    expect(nodes[0].explain(services, 'dns').rule).toBe('2 servers report up and 1 report down.')
+  })
+
+  test('lamp-page streams changes to a browser', async () => {
+    const { nodes } = await startCluster()
+    const [node] = nodes
+    await node.set('device_state', 'PJSIP/alice', 'INUSE')
+    const server = lampServer(node).listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    const base = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+    expect(await (await fetch(base)).text()).toContain("new EventSource('/changes')")
+    const leaving = new AbortController()
+    const { body } = await fetch(`${base}/changes`, { signal: leaving.signal })
+    const reader = body!.pipeThrough(new TextDecoderStream()).getReader()
+    const next = async (): Promise<unknown> =>
+      JSON.parse((await reader.read()).value!.replace(/^data: /, ''))
+    expect(await next()).toMatchObject({ key: 'PJSIP/alice', after: 'INUSE' })
+    await node.set('device_state', 'PJSIP/alice', 'BUSY')
+    expect(await next()).toMatchObject({ key: 'PJSIP/alice', before: 'INUSE', after: 'BUSY' })
+    leaving.abort()
+    server.close()
+    server.closeAllConnections()
+    await once(server, 'close')
+  })
+
+  test('two-nodes runs to its end as a bundle without node_modules', async () => {
+    const outfile = join(makeDirectory(), 'program.mjs')
+    // Some libraries are CommonJS, so the file needs `require`.
+    const banner = {
+      js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
+    }
+    const program = join(import.meta.dirname, 'two-nodes.ts')
+    await build({
+      entryPoints: [program],
+      outfile,
+      bundle: true,
+      platform: 'node',
+      format: 'esm',
+      banner,
+      logLevel: 'error',
+    })
+    const { stdout } = await promisify(execFile)(process.execPath, [outfile], { timeout: 110_000 })
+    expect(stdout).toBe('second shows INUSE\nand nothing once first has left\n')
+  })
 })

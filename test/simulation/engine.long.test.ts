@@ -1,4 +1,4 @@
-import { test } from 'vitest'
+import { describe, test } from 'vitest'
 import { simulateLasting } from './generators/lasting-values.ts'
 import { simulate } from './generators/one-network.ts'
 import { simulateScenes } from './generators/rare-scenarios.ts'
@@ -18,58 +18,63 @@ const further: [seed: number, size: number][] = [
   [557, 8],
 ]
 
-// Most clusters have two or three servers. There, no other server makes up for a fault.
-test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), ...further])(
-  'invariants 1 to 10 hold in the random history %i of %i servers',
-  async (seed, size) => {
-    await simulate(seed, { size }).catch((cause: Error) => {
-      throw new Error(
-        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --servers ${size} --verbose`,
-        { cause },
-      )
-    })
-  },
-)
-
-test.each([1, 2, 3, 4, 5, 6, 19])(
-  'invariants 1, 5, 9 and 10 hold in the random history %i of several sites',
-  async (seed) => {
-    await simulateSites(seed).catch((cause: Error) => {
-      throw new Error(
-        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --sites --verbose`,
-        { cause },
-      )
-    })
-  },
-)
-
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
-
-test.each([...seeds(30), 47, 179, 797])(
-  'invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i',
-  async (seed) => {
-    await simulateTopology(seed).catch((cause: Error) => {
-      throw new Error(
-        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`,
-        { cause },
-      )
-    })
-  },
-)
 
 /** The clock of a new neighbour is behind, and a hidden value has been deleted meanwhile. */
 const hiddenAndDeleted = 800
 
-test.each([...seeds(40), 119, hiddenAndDeleted])(
-  'invariants 1, 12, 13 and 16 hold in the random history %i of lasting values',
-  async (seed) => {
-    await simulateLasting(seed).catch((cause: Error) => {
-      throw new Error(
-        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --lasting --verbose`,
-        { cause },
-      )
-    })
-  },
-)
+describe('random histories of the engine', () => {
+  // Most clusters have two or three servers. There, no other server makes up for a fault.
+  test.each([...first(30, 8), ...first(10, 2), ...first(10, 3), ...further])(
+    'invariants 1 to 10 hold in the random history %i of %i servers',
+    async (seed, size) => {
+      await simulate(seed, { size }).catch((cause: Error) => {
+        throw new Error(
+          `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --servers ${size} --verbose`,
+          { cause },
+        )
+      })
+    },
+  )
 
-test.each(seeds(5))('invariants 1, 5, 9 and 10 hold in the scenes with seed %i', simulateScenes)
+  test.each([1, 2, 3, 4, 5, 6, 19])(
+    'invariants 1, 5, 9 and 10 hold in the random history %i of several sites',
+    async (seed) => {
+      await simulateSites(seed).catch((cause: Error) => {
+        throw new Error(
+          `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --sites --verbose`,
+          { cause },
+        )
+      })
+    },
+  )
+
+  test.each([...seeds(30), 47, 179, 797])(
+    'invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i',
+    async (seed) => {
+      await simulateTopology(seed).catch((cause: Error) => {
+        throw new Error(
+          `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --topologies --verbose`,
+          { cause },
+        )
+      })
+    },
+  )
+
+  test.each([...seeds(40), 119, hiddenAndDeleted])(
+    'invariants 1, 12, 13 and 16 hold in the random history %i of lasting values',
+    async (seed) => {
+      await simulateLasting(seed).catch((cause: Error) => {
+        throw new Error(
+          `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --lasting --verbose`,
+          { cause },
+        )
+      })
+    },
+  )
+
+  test.each(seeds(5))(
+    'invariants 1, 5, 9 and 10 hold in the rare scenarios with seed %i',
+    simulateScenes,
+  )
+})

@@ -31,8 +31,8 @@ export function blocksOf(path: string): { language: string; text: string }[] {
 
 /**
  * The first block of a page that contains these words. Write both arguments as plain strings in
- * single quotation marks: `unit/manual/manual.test.ts` looks for such calls, and fails for a block that no test
- * takes.
+ * single quotation marks: `unit/manual/manual.test.ts` looks for such calls, and fails for a block
+ * that no test takes.
  */
 export function example(page: string, words: string): string {
   const found = blocksOf(pathOf(page)).find(({ text }) => text.includes(words))

@@ -5,7 +5,7 @@ import { execFile } from 'node:child_process'
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
@@ -81,102 +81,108 @@ class Machine {
   }
 }
 
-test.runIf(has('root', 'ip', 'unshare', 'mount', 'tar'))(
-  'the steps of backup, restore and new hardware do what the page says',
-  async (t) => {
-    const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
-    const [pbx1, pbx2, spare] = machines as [Machine, Machine, Machine]
-    const both = (script: string): Promise<unknown> =>
-      Promise.all([pbx1, pbx2].map((machine) => machine.run(script)))
-    const [backUp, restore] = [example('backup.md', '-czf'), example('backup.md', '-xzf')]
-    await pbx1.run('lampfield keygen /etc/lampfield/cluster.key')
-    await pbx2.run(`cp ${pbx1.path('etc/lampfield/cluster.key')} /etc/lampfield`)
-    for (const [name, machine] of Object.entries({ pbx1, pbx2 })) {
-      writeFileSync(
-        machine.path('etc/lampfield/lampfield.conf'),
-        `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\n`,
+describe("the manual's page on backup", () => {
+  test.runIf(has('root', 'ip', 'unshare', 'mount', 'tar'))(
+    'has working steps for backup, restore and new hardware',
+    async (t) => {
+      const machines = new Lan(t, 3).hosts.map((host) => new Machine(t, host))
+      const [pbx1, pbx2, spare] = machines as [Machine, Machine, Machine]
+      const both = (script: string): Promise<unknown> =>
+        Promise.all([pbx1, pbx2].map((machine) => machine.run(script)))
+      const [backUp, restore] = [example('backup.md', '-czf'), example('backup.md', '-xzf')]
+      await pbx1.run('lampfield keygen /etc/lampfield/cluster.key')
+      await pbx2.run(`cp ${pbx1.path('etc/lampfield/cluster.key')} /etc/lampfield`)
+      for (const [name, machine] of Object.entries({ pbx1, pbx2 })) {
+        writeFileSync(
+          machine.path('etc/lampfield/lampfield.conf'),
+          `[general]\nname = ${name}\nkey_file = /etc/lampfield/cluster.key\n`,
+        )
+      }
+      await both('systemctl start lampfield')
+      await pbx1.run('lampfield db put desk 1 007')
+      await pbx2.run(
+        'lampfield db put desk 2 old; lampfield db put desk 3 old; lampfield set Custom:door INUSE; lampfield mwi set 100 2',
       )
-    }
-    await both('systemctl start lampfield')
-    await pbx1.run('lampfield db put desk 1 007')
-    await pbx2.run(
-      'lampfield db put desk 2 old; lampfield db put desk 3 old; lampfield set Custom:door INUSE; lampfield mwi set 100 2',
-    )
-    const saved = { 'desk/1': '007', 'desk/2': 'old', 'desk/3': 'old' }
-    await pbx1.shows(saved)
-    await pbx2.shows(saved)
+      const saved = { 'desk/1': '007', 'desk/2': 'old', 'desk/3': 'old' }
+      await pbx1.shows(saved)
+      await pbx2.shows(saved)
 
-    await pbx1.run(example('backup.md', 'db export'))
-    await both(backUp)
-    expect(
-      await pbx1.run('stat -c %a /var/backups/lampfield.tar.gz; head -1 /var/backups/*.csv'),
-    ).toBe('600\n\ufeffkey,value,expires\n')
+      await pbx1.run(example('backup.md', 'db export'))
+      await both(backUp)
+      expect(
+        await pbx1.run('stat -c %a /var/backups/lampfield.tar.gz; head -1 /var/backups/*.csv'),
+      ).toBe('600\n\ufeffkey,value,expires\n')
 
-    // A restore of one server brings back its own states, and nothing that was deleted or replaced
-    // since.
-    await pbx2.run('lampfield unset Custom:door')
-    await pbx1.run(
-      'lampfield db del desk 2; lampfield db put desk 3 new; lampfield db put desk 4 new',
-    )
-    const later = { 'desk/1': '007', 'desk/3': 'new', 'desk/4': 'new' }
-    await pbx2.shows(later)
-    await pbx2.run(restore)
-    await pbx2.shows(later)
-    await pbx1.shows(later)
-    expect(await pbx2.run('lampfield get Custom:door')).toBe('INUSE\n')
-
-    await pbx1.run(example('backup.md', 'db import /var'))
-    await pbx2.shows({ ...saved, 'desk/4': 'new' })
-
-    // An export that fails leaves the last one. After a restore of all servers, everything of the
-    // backup is back.
-    await pbx1.run('lampfield db deltree desk')
-    await pbx2.shows({})
-    await both('systemctl stop lampfield')
-    await expect(pbx1.run(example('backup.md', 'db export'))).rejects.toMatchObject({ code: 1 })
-    expect(await pbx1.run('cat /var/backups/lampfield-values.csv')).toContain('desk/1')
-    await both(restore)
-    await pbx1.shows(saved)
-    await pbx2.shows(saved)
-
-    // Without an archive, the values come from the other server.
-    await pbx1.run('systemctl stop lampfield; rm -r /var/lib/lampfield; systemctl start lampfield')
-    await pbx1.shows(saved)
-
-    await pbx2.run(backUp.replace('systemctl start', 'systemctl disable'))
-    await spare.run(
-      `systemctl start lampfield; cp ${pbx2.path('var/backups/lampfield.tar.gz')} /var/backups\n${restore}`,
-    )
-    await spare.shows(saved)
-    await pbx1.shows(saved)
-    expect(await pbx1.run(example('backup.md', 'lampfield forget'))).toMatch(
-      /pbx2 +left[^]*all agree\n$/,
-    )
-    expect(
+      // A restore of one server brings back its own states, and nothing that was deleted or
+      // replaced since.
+      await pbx2.run('lampfield unset Custom:door')
       await pbx1.run(
-        'lampfield members | grep -c pbx2; lampfield get Custom:door; lampfield mwi get 100',
-      ),
-    ).toBe('1\nINUSE\n2 new, 0 old\n')
-  },
-)
+        'lampfield db del desk 2; lampfield db put desk 3 new; lampfield db put desk 4 new',
+      )
+      const later = { 'desk/1': '007', 'desk/3': 'new', 'desk/4': 'new' }
+      await pbx2.shows(later)
+      await pbx2.run(restore)
+      await pbx2.shows(later)
+      await pbx1.shows(later)
+      expect(await pbx2.run('lampfield get Custom:door')).toBe('INUSE\n')
 
-test.runIf(has('root', 'ip', 'unshare', 'mount'))(
-  'a server that begins empty deletes nothing in its new cluster, and one that merges does',
-  async (t) => {
-    const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
-    const [production, trial] = machines as [Machine, Machine]
-    await production.run(`lampfield keygen /etc/lampfield/cluster.key
+      await pbx1.run(example('backup.md', 'db import /var'))
+      await pbx2.shows({ ...saved, 'desk/4': 'new' })
+
+      // An export that fails leaves the last one. After a restore of all servers, everything of the
+      // backup is back.
+      await pbx1.run('lampfield db deltree desk')
+      await pbx2.shows({})
+      await both('systemctl stop lampfield')
+      await expect(pbx1.run(example('backup.md', 'db export'))).rejects.toMatchObject({ code: 1 })
+      expect(await pbx1.run('cat /var/backups/lampfield-values.csv')).toContain('desk/1')
+      await both(restore)
+      await pbx1.shows(saved)
+      await pbx2.shows(saved)
+
+      // Without an archive, the values come from the other server.
+      await pbx1.run(
+        'systemctl stop lampfield; rm -r /var/lib/lampfield; systemctl start lampfield',
+      )
+      await pbx1.shows(saved)
+
+      await pbx2.run(backUp.replace('systemctl start', 'systemctl disable'))
+      await spare.run(
+        `systemctl start lampfield; cp ${pbx2.path('var/backups/lampfield.tar.gz')} /var/backups\n${restore}`,
+      )
+      await spare.shows(saved)
+      await pbx1.shows(saved)
+      expect(await pbx1.run(example('backup.md', 'lampfield forget'))).toMatch(
+        /pbx2 +left[^]*all agree\n$/,
+      )
+      expect(
+        await pbx1.run(
+          'lampfield members | grep -c pbx2; lampfield get Custom:door; lampfield mwi get 100',
+        ),
+      ).toBe('1\nINUSE\n2 new, 0 old\n')
+    },
+  )
+
+  test.runIf(has('root', 'ip', 'unshare', 'mount'))(
+    'is right that only a merged data directory brings deletions to a new cluster',
+    async (t) => {
+      const machines = new Lan(t, 2).hosts.map((host) => new Machine(t, host))
+      const [production, trial] = machines as [Machine, Machine]
+      await production.run(`lampfield keygen /etc/lampfield/cluster.key
 printf '[general]\\ncluster = office\\nkey_file = cluster.key\\n' >/etc/lampfield/lampfield.conf
 systemctl start lampfield; lampfield db put desk 1 real; lampfield db put desk 2 real`)
-    await trial.run('systemctl start lampfield; lampfield db put desk 1 x; lampfield db del desk 1')
-    const invitation = await production.run('lampfield invite')
+      await trial.run(
+        'systemctl start lampfield; lampfield db put desk 1 x; lampfield db del desk 1',
+      )
+      const invitation = await production.run('lampfield invite')
 
-    const beginEmpty = example('backup.md', 'lampfield join')
-    await trial.run(`{ ${beginEmpty} } <<<'${invitation}'; systemctl start lampfield`)
-    await trial.shows({ 'desk/1': 'real', 'desk/2': 'real' })
+      const beginEmpty = example('backup.md', 'lampfield join')
+      await trial.run(`{ ${beginEmpty} } <<<'${invitation}'; systemctl start lampfield`)
+      await trial.shows({ 'desk/1': 'real', 'desk/2': 'real' })
 
-    await trial.run(`systemctl stop lampfield; cd /var/lib/lampfield
+      await trial.run(`systemctl stop lampfield; cd /var/lib/lampfield
 rm -r store; mv store.* store; systemctl start lampfield`)
-    await production.shows({ 'desk/2': 'real' })
-  },
-)
+      await production.shows({ 'desk/2': 'real' })
+    },
+  )
+})

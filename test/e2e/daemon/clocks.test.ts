@@ -1,7 +1,7 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
@@ -24,81 +24,85 @@ const clockAhead = (minutes: number): NodeJS.ProcessEnv => ({
   FAKETIME_DONT_FAKE_MONOTONIC: '1',
 })
 
-test.runIf(has('root', 'ip', 'faketime')).for([0, 10])(
-  'night mode and messages follow the last command and outlive their server, with its clock %i minutes ahead',
-  async (minutes, t) => {
-    const lan = new Lan(t, 3)
-    const [conf, hook] = [join(directory, 'lampfield.conf'), join(directory, 'hook')]
-    writeFileSync(hook, '#!/bin/sh\necho "$3>$4" >> "$LAMPFIELD_DATA_DIR.hooks"\n', { mode: 0o755 })
-    writeFileSync(
-      conf,
-      `[reducers]\nlatest = Custom:night*\n[hooks]\non_change = ${hook}\npattern = Custom:*\n`,
-    )
-    const dataOf = (name: string): string => join(directory, `${name}${minutes}`)
-    const [first] = ['a', 'b', 'c'].map((name, index) => {
-      const start = [
-        process.execPath,
-        program,
-        'start',
-        '--config',
-        conf,
-        '--name',
-        name,
-        '--data-dir',
-        dataOf(name),
-      ]
-      const child = spawn('ip', ['netns', 'exec', lan.hosts[index]!, ...start], {
-        stdio: 'ignore',
-        env: clockAhead(name === 'a' ? minutes : 0),
+describe('lasting values of real daemons', () => {
+  test.runIf(has('root', 'ip', 'faketime')).for([0, 10])(
+    'follow the last write, with a clock that is %i minutes ahead',
+    async (minutes, t) => {
+      const lan = new Lan(t, 3)
+      const [conf, hook] = [join(directory, 'lampfield.conf'), join(directory, 'hook')]
+      writeFileSync(hook, '#!/bin/sh\necho "$3>$4" >> "$LAMPFIELD_DATA_DIR.hooks"\n', {
+        mode: 0o755,
       })
-      t.onTestFinished(() => void child.kill('SIGKILL'))
-      return child
-    })
-    const on = async (name: string, command: string): Promise<string> =>
-      (await cli([...command.split(' '), '--data-dir', dataOf(name)])).out
-    const set = async (name: string, state: string, messages: number): Promise<void> => {
-      await on(name, `set Custom:night ${state}`)
-      await on(name, `mwi set 200@default ${messages}`)
-    }
-    const show = async (
-      names: readonly string[],
-      state: string,
-      messages: number,
-    ): Promise<void> => {
-      for (const name of names) {
-        await expect.poll(() => on(name, 'get Custom:night')).toBe(`${state}\n`)
-        await expect.poll(() => on(name, 'mwi get 200@default')).toBe(`${messages} new, 0 old\n`)
+      writeFileSync(
+        conf,
+        `[reducers]\nlatest = Custom:night*\n[hooks]\non_change = ${hook}\npattern = Custom:*\n`,
+      )
+      const dataOf = (name: string): string => join(directory, `${name}${minutes}`)
+      const [first] = ['a', 'b', 'c'].map((name, index) => {
+        const start = [
+          process.execPath,
+          program,
+          'start',
+          '--config',
+          conf,
+          '--name',
+          name,
+          '--data-dir',
+          dataOf(name),
+        ]
+        const child = spawn('ip', ['netns', 'exec', lan.hosts[index]!, ...start], {
+          stdio: 'ignore',
+          env: clockAhead(name === 'a' ? minutes : 0),
+        })
+        t.onTestFinished(() => void child.kill('SIGKILL'))
+        return child
+      })
+      const on = async (name: string, command: string): Promise<string> =>
+        (await cli([...command.split(' '), '--data-dir', dataOf(name)])).out
+      const set = async (name: string, state: string, messages: number): Promise<void> => {
+        await on(name, `set Custom:night ${state}`)
+        await on(name, `mwi set 200@default ${messages}`)
       }
-    }
-    const isFirst = async (status: string): Promise<void> => {
-      for (const name of ['b', 'c']) {
-        await until(async () => new RegExp(`\\ba +${status}`).test(await on(name, 'members')))
+      const show = async (
+        names: readonly string[],
+        state: string,
+        messages: number,
+      ): Promise<void> => {
+        for (const name of names) {
+          await expect.poll(() => on(name, 'get Custom:night')).toBe(`${state}\n`)
+          await expect.poll(() => on(name, 'mwi get 200@default')).toBe(`${messages} new, 0 old\n`)
+        }
       }
-    }
+      const isFirst = async (status: string): Promise<void> => {
+        for (const name of ['b', 'c']) {
+          await until(async () => new RegExp(`\\ba +${status}`).test(await on(name, 'members')))
+        }
+      }
 
-    await isFirst('alive')
-    await until(async () => (await on('a', 'members')) !== '')
-    expect(/The clock of a .* is 10 minutes ahead/.test(await on('b', 'check'))).toBe(minutes > 0)
-    await set('a', 'INUSE', 2)
-    await show(['b', 'c'], 'INUSE', 2)
-    lan.unplug(lan.hosts[0]!)
-    await isFirst('dead')
-    await set('b', 'NOT_INUSE', 0)
-    lan.plug(lan.hosts[0]!)
-    await isFirst('alive')
-    await show(['a', 'b', 'c'], 'NOT_INUSE', 0)
+      await isFirst('alive')
+      await until(async () => (await on('a', 'members')) !== '')
+      expect(/The clock of a .* is 10 minutes ahead/.test(await on('b', 'check'))).toBe(minutes > 0)
+      await set('a', 'INUSE', 2)
+      await show(['b', 'c'], 'INUSE', 2)
+      lan.unplug(lan.hosts[0]!)
+      await isFirst('dead')
+      await set('b', 'NOT_INUSE', 0)
+      lan.plug(lan.hosts[0]!)
+      await isFirst('alive')
+      await show(['a', 'b', 'c'], 'NOT_INUSE', 0)
 
-    await set('a', 'INUSE', 1)
-    await show(['b', 'c'], 'INUSE', 1)
-    first!.kill('SIGKILL')
-    await isFirst('dead')
-    await show(['b', 'c'], 'INUSE', 1)
-    const hooks = (): string[] =>
-      readFileSync(`${dataOf('b')}.hooks`, 'utf8')
-        .trim()
-        .split('\n')
-    await expect.poll(hooks).toEqual(['>INUSE', 'INUSE>NOT_INUSE', 'NOT_INUSE>INUSE'])
-    await set('c', 'NOT_INUSE', 0)
-    await show(['b', 'c'], 'NOT_INUSE', 0)
-  },
-)
+      await set('a', 'INUSE', 1)
+      await show(['b', 'c'], 'INUSE', 1)
+      first!.kill('SIGKILL')
+      await isFirst('dead')
+      await show(['b', 'c'], 'INUSE', 1)
+      const hooks = (): string[] =>
+        readFileSync(`${dataOf('b')}.hooks`, 'utf8')
+          .trim()
+          .split('\n')
+      await expect.poll(hooks).toEqual(['>INUSE', 'INUSE>NOT_INUSE', 'NOT_INUSE>INUSE'])
+      await set('c', 'NOT_INUSE', 0)
+      await show(['b', 'c'], 'NOT_INUSE', 0)
+    },
+  )
+})

@@ -2,7 +2,7 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { beforeAll, expect, test as anyTest } from 'vitest'
+import { beforeAll, describe, expect, test as anyTest } from 'vitest'
 import { has } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
 
@@ -54,40 +54,41 @@ beforeAll(() => {
   mkdirSync(scratch, { recursive: true })
 })
 
-test('the first command runs a node, and the demo tells its story', () => {
-  const [install, start, tests, demo, web, bench] = example('README.md', 'npm start').split('\n')
-  expect(install).toMatch(/^npm ci /)
-  expect(tests).toMatch(/^npm test /)
-  // demo.test.ts runs it.
-  expect(web).toMatch(/^npx lampfield demo --web /)
-  // bench.test.ts runs it.
-  expect(bench).toMatch(/^npm run bench /)
-  const output = run(`{ ${start}
+describe('the commands of README and the manual', () => {
+  test('run a node and the demo', () => {
+    const [install, start, tests, demo, web, bench] = example('README.md', 'npm start').split('\n')
+    expect(install).toMatch(/^npm ci /)
+    expect(tests).toMatch(/^npm test /)
+    // demo.test.ts runs it.
+    expect(web).toMatch(/^npx lampfield demo --web /)
+    // bench.test.ts runs it.
+    expect(bench).toMatch(/^npm run bench /)
+    const output = run(`{ ${start}
 } >/mnt/log 2>&1 &
 until grep 'joined the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
 ${demo}`)
-  expect(output).toContain('joined the cluster lampfield')
-  const withoutTimes = (text: string): string => text.replaceAll(/ *(\(.*\))?$/gm, '')
-  expect(withoutTimes(output)).toContain(withoutTimes(example('README.md', 'Both sides')))
-  expect(output).not.toContain('INVALID')
-  expect(output).toContain('8. pbx3 is connected again')
-  expect(output).toMatch(/(pbx\d ● RINGINUSE, Bob +){3}/)
-  // Closing its terminal must not leave its nodes behind.
-  expect(
-    run('TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home'),
-  ).toBe('')
-})
+    expect(output).toContain('joined the cluster lampfield')
+    const withoutTimes = (text: string): string => text.replaceAll(/ *(\(.*\))?$/gm, '')
+    expect(withoutTimes(output)).toContain(withoutTimes(example('README.md', 'Both sides')))
+    expect(output).not.toContain('INVALID')
+    expect(output).toContain('8. pbx3 is connected again')
+    expect(output).toMatch(/(pbx\d ● RINGINUSE, Bob +){3}/)
+    // Closing its terminal must not leave its nodes behind.
+    expect(
+      run('TMPDIR=/mnt/home timeout --signal HUP 3 lampfield demo >/dev/null || ls /mnt/home'),
+    ).toBe('')
+  })
 
-test('two nodes by hand share a lamp, and one serves the page', () => {
-  const output = run(`${example('README.md', 'two nodes by hand')}
+  test('start two nodes that share a state and serve the page', () => {
+    const output = run(`${example('README.md', 'two nodes by hand')}
 curl -fsS http://127.0.0.1:8090/`)
 
-  expect(output).toMatch(/^INUSE$/m)
-  expect(output).toContain('<title>Lampfield')
-})
+    expect(output).toMatch(/^INUSE$/m)
+    expect(output).toContain('<title>Lampfield')
+  })
 
-test('in a terminal, the start prints commands that add a node and open the page', () => {
-  const output = run(`script -qfec 'npm start' /mnt/log </dev/null >/dev/null &
+  test('print working next steps in a terminal', () => {
+    const output = run(`script -qfec 'npm start' /mnt/log </dev/null >/dev/null &
 until grep -q 'open the page' /mnt/log; do kill -0 $!; sleep 0.2; done
 printed() { grep "$1" /mnt/log | grep -o 'npm start -- [[:print:]]*'; }
 eval "$(printed 'second node')" >/dev/null &
@@ -97,15 +98,15 @@ wait %1
 eval "$(printed 'open the page')" >/dev/null &
 until curl -fs http://127.0.0.1:8090/; do kill -0 $!; sleep 0.5; done`)
 
-  expect(output).toMatch(/^second .* agrees$/m)
-  expect(output).toContain('<title>Lampfield')
-})
+    expect(output).toMatch(/^second .* agrees$/m)
+    expect(output).toContain('<title>Lampfield')
+  })
 
-test.for([
-  ['only its data', 'true'],
-  ['also a key', "printf '[general]\\nkey_file = cluster.key\\n' >lampfield.conf"],
-])('beside a service with %s, a user gets a start command that works', ([, configure]) => {
-  const output = run(`mkdir -m 700 /var/lib/lampfield
+  test.for([
+    ['only its data', 'true'],
+    ['also a key', "printf '[general]\\nkey_file = cluster.key\\n' >lampfield.conf"],
+  ])('print a working start command beside a service with %s', ([, configure]) => {
+    const output = run(`mkdir -m 700 /var/lib/lampfield
 mkdir -p /etc/lampfield
 (cd /etc/lampfield; lampfield keygen cluster.key; ${configure})
 chown nobody /mnt/home
@@ -114,42 +115,42 @@ command=$(user 'npm start' 2>&1 | grep -o 'npm start -- .*')
 user "$command" >/mnt/log 2>&1 &
 until grep 'listens on' /mnt/log; do kill -0 $!; sleep 0.2; done`)
 
-  expect(output).toContain('this node listens on')
-})
+    expect(output).toContain('this node listens on')
+  })
 
-test('two nodes on one machine converge as described', () => {
-  const use = example('install.md', 'lampfield set')
-  const nodes = example('install.md', 'lampfield start').trim().split('\n')
-  expect(nodes).toHaveLength(2)
-  const output = run(`${nodes.map((command) => `${command} >/dev/null 2>&1 &`).join('\n')}
+  test('show two nodes on one machine converge', () => {
+    const use = example('install.md', 'lampfield set')
+    const nodes = example('install.md', 'lampfield start').trim().split('\n')
+    expect(nodes).toHaveLength(2)
+    const output = run(`${nodes.map((command) => `${command} >/dev/null 2>&1 &`).join('\n')}
 until npx lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
 ${use.replace('\n', '\nuntil npx lampfield get Custom:mystate --data-dir /tmp/lampfield/b | grep -q INUSE; do sleep 0.2; done\n')}
 curl -fsS http://127.0.0.1:8090/ | grep -o '<title>.*</title>'
 curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate`)
-  expect(output).toContain('INUSE\nCustom:mystate is INUSE.')
-  expect(output).toContain('alpha')
-  expect(output).toContain('<title>Lampfield')
-  expect(output).toContain('"state":"INUSE"')
-})
+    expect(output).toContain('INUSE\nCustom:mystate is INUSE.')
+    expect(output).toContain('alpha')
+    expect(output).toContain('<title>Lampfield')
+    expect(output).toContain('"state":"INUSE"')
+  })
 
-test('without the Debian package, the commands for a new server work', () => {
-  const commands = example('install.md', 'useradd').replace(
-    'npm install --global ./lampfield-*.tgz',
-    'true',
-  )
-  const output = run(`${commands}
+  test('set up a server without the Debian package', () => {
+    const commands = example('install.md', 'useradd').replace(
+      'npm install --global ./lampfield-*.tgz',
+      'true',
+    )
+    const output = run(`${commands}
 lampfield asterisk config
 lampfield keygen /etc/lampfield/cluster.key
 sed -i 's/^;* *mode = .*/mode = bridge/; s/^;* *key_file = .*/key_file = \\/etc\\/lampfield\\/cluster.key/' /etc/lampfield/lampfield.conf
 lampfield config check
 cat /etc/systemd/system/lampfield.service`)
-  for (const text of ['enable --now lampfield', 'type=outbound-publish', 'ExecStart=']) {
-    expect(output).toContain(text)
-  }
-})
+    for (const text of ['enable --now lampfield', 'type=outbound-publish', 'ExecStart=']) {
+      expect(output).toContain(text)
+    }
+  })
 
-test('the commands for a wrong lamp and for monitoring work', () => {
-  const output = run(`useradd --system lampfield && mkdir -p /etc/lampfield
+  test('diagnose a wrong lamp and monitor a node', () => {
+    const output = run(`useradd --system lampfield && mkdir -p /etc/lampfield
 ${example('monitoring.md', 'urandom')}
 echo '${example('monitoring.md', 'http_token_file')}' >/etc/lampfield/lampfield.conf
 lampfield start --name paris >/dev/null &
@@ -159,24 +160,25 @@ ${example('troubleshooting.md', 'lampfield explain')}
 ${example('troubleshooting.md', 'lampfield check')}
 ${example('monitoring.md', 'lampfield check')}
 lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield/token`)
-  expect(output).toMatch(
-    /PJSIP\/100 is RINGING[^]*lyon .* RINGING[^]*all agree[^]*all agree\nRINGING\n$/,
-  )
-})
+    expect(output).toMatch(
+      /PJSIP\/100 is RINGING[^]*lyon .* RINGING[^]*all agree[^]*all agree\nRINGING\n$/,
+    )
+  })
 
-test('the shortest program counts its processes', () => {
-  writeFileSync(join(scratch, 'count.mjs'), example('README.md', 'createNode'))
-  const output = run(`node .artifacts/readme/count.mjs >/mnt/log &
+  test('run the shortest example of the library', () => {
+    writeFileSync(join(scratch, 'count.mjs'), example('README.md', 'createNode'))
+    const output = run(`node .artifacts/readme/count.mjs >/mnt/log &
 until grep -qx 1 /mnt/log; do sleep 0.2; done
 node .artifacts/readme/count.mjs >/dev/null &
 until grep -qx 2 /mnt/log; do sleep 0.2; done
 kill $!
 until tail -1 /mnt/log | grep -qx 1; do sleep 0.2; done
 cat /mnt/log`)
-  expect(output).toMatch(/^1\n2\n[^]*1\n$/)
-})
+    expect(output).toMatch(/^1\n2\n[^]*1\n$/)
+  })
 
-test('the example of virtual time runs', () => {
-  writeFileSync(join(scratch, 'online.test.ts'), example('library.md', 'VirtualCluster'))
-  expect(run('npx tsx --test .artifacts/readme/online.test.ts')).toMatch(/ pass 1$/m)
+  test('run the example of virtual time', () => {
+    writeFileSync(join(scratch, 'online.test.ts'), example('library.md', 'VirtualCluster'))
+    expect(run('npx tsx --test .artifacts/readme/online.test.ts')).toMatch(/ pass 1$/m)
+  })
 })

@@ -2,38 +2,39 @@
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { root } from '../../support/manual-pages.ts'
 import { Server } from '../../support/servers.ts'
 
-test('a node under Bun exchanges states with one under Node.js, with a cluster key', async (t) => {
-  // It is too large for every "npm ci".
-  const [directory, name] = [
-    join(root, 'node_modules/.cache/bun'),
-    `@oven/bun-linux-${process.arch === 'arm64' ? 'aarch64' : 'x64'}`,
-  ]
-  execFileSync(
-    'npm',
-    [
-      'install',
-      '--prefix',
-      directory,
-      '--prefer-offline',
-      '--no-audit',
-      '--no-fund',
-      `${name}@1.5.0`,
-    ],
-    { stdio: 'pipe' },
-  )
-  const server = await Server.start(t, { clusterKey: new Uint8Array(32) })
-  // Only long messages need the cipher that Bun can lack.
-  const peers = await server.run(async ({ node }) => {
-    for (let number = 0; number < 500; number += 1) {
-      await node.set('device_state', `PJSIP/${number}`, 'INUSE')
-    }
-    return node.addresses()
-  })
-  const program = `import { createNode } from '${root}/src/index.ts'
+describe('a node under Bun', () => {
+  test('exchanges states with one under Node.js, with a cluster key', async (t) => {
+    // It is too large for every "npm ci".
+    const [directory, name] = [
+      join(root, 'node_modules/.cache/bun'),
+      `@oven/bun-linux-${process.arch === 'arm64' ? 'aarch64' : 'x64'}`,
+    ]
+    execFileSync(
+      'npm',
+      [
+        'install',
+        '--prefix',
+        directory,
+        '--prefer-offline',
+        '--no-audit',
+        '--no-fund',
+        `${name}@1.5.0`,
+      ],
+      { stdio: 'pipe' },
+    )
+    const server = await Server.start(t, { clusterKey: new Uint8Array(32) })
+    // Only long messages need the cipher that Bun can lack.
+    const peers = await server.run(async ({ node }) => {
+      for (let number = 0; number < 500; number += 1) {
+        await node.set('device_state', `PJSIP/${number}`, 'INUSE')
+      }
+      return node.addresses()
+    })
+    const program = `import { createNode } from '${root}/src/index.ts'
     const node = createNode({ mdns: false, listen: ['127.0.0.1:0'], peers: ${JSON.stringify(peers)}, clusterKey: new Uint8Array(32) })
     await node.start()
     await node.until(() => node.list('device_state').length === 500)
@@ -41,10 +42,11 @@ test('a node under Bun exchanges states with one under Node.js, with a cluster k
     await node.settled()
     await node.stop()
     console.log(typeof Bun)`
-  writeFileSync(join(directory, 'program.ts'), program)
-  const bun = join(directory, 'node_modules', name, 'bin/bun')
-  expect(
-    execFileSync(bun, ['program.ts'], { cwd: directory, encoding: 'utf8', timeout: 60_000 }),
-  ).toBe('object\n')
-  await server.until(({ node }) => node.list('mwi').length === 500)
+    writeFileSync(join(directory, 'program.ts'), program)
+    const bun = join(directory, 'node_modules', name, 'bin/bun')
+    expect(
+      execFileSync(bun, ['program.ts'], { cwd: directory, encoding: 'utf8', timeout: 60_000 }),
+    ).toBe('object\n')
+    await server.until(({ node }) => node.list('mwi').length === 500)
+  })
 })

@@ -5,7 +5,7 @@
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { makeDirectory } from '../../support/machine.ts'
 import { Lan } from '../../support/lan.ts'
@@ -70,81 +70,88 @@ async function startThree(
   return hosts.map((host) => new Program(context, file, host)) as [Program, Program, Program]
 }
 
-test('presence: a user is online while one of his connections is open, on any server', async (context) => {
-  const servers = await startThree(context, 'presence')
-  const [a, b, c] = servers
-  /** A browser of a user. It shows who is online. */
-  const open = (server: Program, user: string): { shown(): string; close(): void } => {
-    const source = `import { WebSocket } from 'ws'
+describe('the examples on three servers', () => {
+  test('presence shows a user online while any server has a connection', async (context) => {
+    const servers = await startThree(context, 'presence')
+    const [a, b, c] = servers
+    /** A browser of a user. It shows who is online. */
+    const open = (server: Program, user: string): { shown(): string; close(): void } => {
+      const source = `import { WebSocket } from 'ws'
       const connect = () => new WebSocket('ws://127.0.0.1:8080/${user}')
         .on('message', (data) => console.log(JSON.parse(data).join())).on('error', () => setTimeout(connect, 100))
       connect()`
-    const node = [process.execPath, '--input-type=module', '-e', source]
-    const browser = spawn('ip', ['netns', 'exec', server.host, ...node], {
-      cwd: root,
-      stdio: ['ignore', 'pipe', 'inherit'],
-    })
-    let output = ''
-    browser.stdout.on('data', (data) => void (output += data))
-    context.onTestFinished(() => void browser.kill('SIGKILL'))
-    return { shown: () => output.trim().split('\n').at(-1)!, close: () => browser.kill('SIGKILL') }
-  }
-  const ann = open(a, 'ann')
-  const bob = open(b, 'bob')
-  const second = open(b, 'bob')
-  open(c, 'eve')
-  await expect.poll(ann.shown).toBe('ann,bob,eve')
-  c.kill()
-  await expect.poll(ann.shown).toBe('ann,bob')
-  bob.close()
-  open(a, '')
-  open(a, 'joe')
-  await expect.poll(ann.shown).toBe('ann,bob,joe')
-  second.close()
-  await expect.poll(ann.shown).toBe('ann,joe')
-})
+      const node = [process.execPath, '--input-type=module', '-e', source]
+      const browser = spawn('ip', ['netns', 'exec', server.host, ...node], {
+        cwd: root,
+        stdio: ['ignore', 'pipe', 'inherit'],
+      })
+      let output = ''
+      browser.stdout.on('data', (data) => void (output += data))
+      context.onTestFinished(() => void browser.kill('SIGKILL'))
+      return {
+        shown: () => output.trim().split('\n').at(-1)!,
+        close: () => browser.kill('SIGKILL'),
+      }
+    }
+    const ann = open(a, 'ann')
+    const bob = open(b, 'bob')
+    const second = open(b, 'bob')
+    open(c, 'eve')
+    await expect.poll(ann.shown).toBe('ann,bob,eve')
+    c.kill()
+    await expect.poll(ann.shown).toBe('ann,bob')
+    bob.close()
+    open(a, '')
+    open(a, 'joe')
+    await expect.poll(ann.shown).toBe('ann,bob,joe')
+    second.close()
+    await expect.poll(ann.shown).toBe('ann,joe')
+  })
 
-test('flags: a flag outlives its server, and a server that was away starts with the present one', async (context) => {
-  const [a, b, c] = await startThree(context, 'flags')
-  for (const server of [a, b, c]) await expect.poll(() => server.request('checkout')).toBe('false')
-  expect(a.request('checkout', 'PUT')).toBe('true')
-  for (const server of [b, c]) await expect.poll(() => server.request('checkout')).toBe('true')
-  a.kill()
-  expect(b.request('checkout')).toBe('true')
-  expect(b.request('checkout', 'DELETE')).toBe('false')
-  a.start()
-  // Its first answer is right.
-  await expect.poll(() => a.request('checkout')).toBeDefined()
-  expect(a.request('checkout')).toBe('false')
-  expect(a.request('%0A'.repeat(600), 'PUT')).toContain('at most 512 bytes')
-})
+  test('flags outlive their server, and reach one that was down', async (context) => {
+    const [a, b, c] = await startThree(context, 'flags')
+    for (const server of [a, b, c]) {
+      await expect.poll(() => server.request('checkout')).toBe('false')
+    }
+    expect(a.request('checkout', 'PUT')).toBe('true')
+    for (const server of [b, c]) await expect.poll(() => server.request('checkout')).toBe('true')
+    a.kill()
+    expect(b.request('checkout')).toBe('true')
+    expect(b.request('checkout', 'DELETE')).toBe('false')
+    a.start()
+    // Its first answer is right.
+    await expect.poll(() => a.request('checkout')).toBeDefined()
+    expect(a.request('checkout')).toBe('false')
+    expect(a.request('%0A'.repeat(600), 'PUT')).toContain('at most 512 bytes')
+  })
 
-test('cron: one server runs the job, and another one goes on when it dies', async (context) => {
-  const servers = await startThree(context, 'cron')
-  const timesOf = ({ output }: Program): number[] =>
-    [...output.matchAll(/report at (\d+)/g)].map(([, time]) => Number(time))
-  const leaders = (): Program[] => servers.filter((server) => timesOf(server).length >= 3)
-  await expect.poll(() => leaders().length).toBe(1)
-  const [first] = leaders()
-  first!.kill()
-  await expect.poll(() => leaders().length).toBe(2)
-  first!.start()
-  const [second] = leaders().filter((server) => server !== first)
-  const before = timesOf(second!).length
-  await expect.poll(() => timesOf(second!).length).toBeGreaterThan(before + 5)
-  // No run was too early, whichever server did it, also while the first one came back.
-  const times = servers.flatMap(timesOf).sort((a, b) => a - b)
-  expect(times.filter((time, index) => index > 0 && time < times[index - 1]! + 1000)).toEqual([])
-})
+  test('cron runs its job on one server, with failover', async (context) => {
+    const servers = await startThree(context, 'cron')
+    const timesOf = ({ output }: Program): number[] =>
+      [...output.matchAll(/report at (\d+)/g)].map(([, time]) => Number(time))
+    const leaders = (): Program[] => servers.filter((server) => timesOf(server).length >= 3)
+    await expect.poll(() => leaders().length).toBe(1)
+    const [first] = leaders()
+    first!.kill()
+    await expect.poll(() => leaders().length).toBe(2)
+    first!.start()
+    const [second] = leaders().filter((server) => server !== first)
+    const before = timesOf(second!).length
+    await expect.poll(() => timesOf(second!).length).toBeGreaterThan(before + 5)
+    // No run was too early, whichever server did it, also while the first one came back.
+    const times = servers.flatMap(timesOf).sort((a, b) => a - b)
+    expect(times.filter((time, index) => index > 0 && time < times[index - 1]! + 1000)).toEqual([])
+  })
 
-test('slots: the sum of all servers that are there', async (context) => {
-  const [a, b, c] = await startThree(context, 'slots')
-  await expect.poll(() => a.request('')).toBe('30')
-  for (let place = 0; place < 4; place += 1) b.request('', 'POST')
-  await expect.poll(() => a.request('')).toBe('26')
-  c.kill()
-  await expect.poll(() => a.request('')).toBe('16')
-  for (let place = 0; place < 6; place += 1) b.request('', 'POST')
-  expect(b.request('', 'POST')).toBe('no place is free here')
-  await expect.poll(() => a.request('')).toBe('10')
+  test('slots adds up the live servers', async (context) => {
+    const [a, b, c] = await startThree(context, 'slots')
+    await expect.poll(() => a.request('')).toBe('30')
+    for (let place = 0; place < 4; place += 1) b.request('', 'POST')
+    await expect.poll(() => a.request('')).toBe('26')
+    c.kill()
+    await expect.poll(() => a.request('')).toBe('16')
+    for (let place = 0; place < 6; place += 1) b.request('', 'POST')
+    expect(b.request('', 'POST')).toBe('no place is free here')
+    await expect.poll(() => a.request('')).toBe('10')
+  })
 })

@@ -33,7 +33,7 @@ function giveFiles(t: TestContext, host: string, files: Readonly<Record<string, 
   }
 }
 
-describe('no error escapes', () => {
+describe('no error escapes into the application', () => {
   /**
    * An uncaught error or an unhandled rejection ends the process of a server, and the next call
    * fails.
@@ -197,7 +197,7 @@ describe('no error escapes', () => {
   }
 })
 
-describe('nothing outlives the stop', () => {
+describe('no handle outlives the stop', () => {
   /**
    * Resolves with what still holds the event loop three seconds after the stop. What the cases
    * below begin would last twice as long, or more.
@@ -211,7 +211,7 @@ describe('nothing outlives the stop', () => {
     })
   }
 
-  test('of a node whose name server is silent, and the application looks up its own names meanwhile', async (t) => {
+  test('of a node whose name server is silent, which blocks no lookup of the application', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
     giveFiles(t, host, {
       'resolv.conf': 'nameserver 127.0.0.1\noptions timeout:30\n',
@@ -232,7 +232,7 @@ describe('nothing outlives the stop', () => {
     expect(await server.run(leftovers)).toEqual([])
   })
 
-  test('of a node with a silent peer, calls that wait for it, and handshakes that stand still', async (t) => {
+  test('of a node with a silent peer, pending calls and stalled handshakes', async (t) => {
     const [server, frozen] = (await startAll(t, [
       { heartbeatMs: 3000 },
       { heartbeatMs: 3000 },
@@ -295,41 +295,6 @@ describe('nothing outlives the stop', () => {
   })
 })
 
-test('a peer is found by a name that needs the search domain', async (t) => {
-  const [here, there] = new Lan(t, 2).hosts as [string, string]
-  giveFiles(t, here, { 'resolv.conf': 'nameserver 10.77.0.2\nsearch office.example\n' })
-  const other = await Server.start(t, { host: there })
-  await other.run(() => {
-    const socket = process
-      .getBuiltinModule('dgram')
-      .createSocket('udp4', (query, { port, address }) => {
-        const end = query.indexOf(0, 12) + 5
-        const isKnown = query.includes('\x04pbx2\x06office\x07example\0\0\x01')
-        const head = Buffer.from([
-          query[0]!,
-          query[1]!,
-          0x81,
-          0x80,
-          0,
-          1,
-          0,
-          Number(isKnown),
-          0,
-          0,
-          0,
-          0,
-        ])
-        const record = Buffer.from(
-          isKnown ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 10, 77, 0, 2] : [],
-        )
-        socket.send([head, query.subarray(12, end), record], port, address)
-      })
-    socket.bind(53)
-  })
-  const server = await Server.start(t, { host: here, peers: ['pbx2'] })
-  await expect.poll(() => server.run(hasJoined, 2)).toBe(true)
-})
-
 describe('a peer is found by its name without getent', () => {
   async function findByName(t: TestContext, server: Server, there: string): Promise<void> {
     await Server.start(t, { host: there })
@@ -365,55 +330,96 @@ describe('a peer is found by its name without getent', () => {
   })
 })
 
-test('the lookups of 200 peer names start one process in a turn of the event loop', async (t) => {
-  const [host] = new Lan(t, 1).hosts as [string]
-  const names = Array.from({ length: 200 }, (_, index) => `pbx${index}.example`)
-  giveFiles(t, host, { hosts: names.map((name) => `10.77.0.1 ${name}\n`).join('') })
-  const server = await Server.start(t, { host })
-
-  const mostInTurn = await server.run(async ({ node }, peers) => {
-    const { setImmediate: nextTurn } = process.getBuiltinModule('timers/promises')
-    let started = 0
-    process.getBuiltinModule('diagnostics_channel').subscribe('child_process', () => {
-      started += 1
+describe('the lookup of peer names', () => {
+  test('uses the search domain', async (t) => {
+    const [here, there] = new Lan(t, 2).hosts as [string, string]
+    giveFiles(t, here, { 'resolv.conf': 'nameserver 10.77.0.2\nsearch office.example\n' })
+    const other = await Server.start(t, { host: there })
+    await other.run(() => {
+      const socket = process
+        .getBuiltinModule('dgram')
+        .createSocket('udp4', (query, { port, address }) => {
+          const end = query.indexOf(0, 12) + 5
+          const isKnown = query.includes('\x04pbx2\x06office\x07example\0\0\x01')
+          const head = Buffer.from([
+            query[0]!,
+            query[1]!,
+            0x81,
+            0x80,
+            0,
+            1,
+            0,
+            Number(isKnown),
+            0,
+            0,
+            0,
+            0,
+          ])
+          const record = Buffer.from(
+            isKnown ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 10, 77, 0, 2] : [],
+          )
+          socket.send([head, query.subarray(12, end), record], port, address)
+        })
+      socket.bind(53)
     })
+    const server = await Server.start(t, { host: here, peers: ['pbx2'] })
+    await expect.poll(() => server.run(hasJoined, 2)).toBe(true)
+  })
 
-    node.usePeers(peers)
-    let most = 0
-    for (let before = 0; before < peers.length;) {
-      await nextTurn()
-      most = Math.max(most, started - before)
-      before = started
+  test('starts one process in each turn of the event loop, for 200 names', async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    const names = Array.from({ length: 200 }, (_, index) => `pbx${index}.example`)
+    giveFiles(t, host, { hosts: names.map((name) => `10.77.0.1 ${name}\n`).join('') })
+    const server = await Server.start(t, { host })
+
+    const mostInTurn = await server.run(async ({ node }, peers) => {
+      const { setImmediate: nextTurn } = process.getBuiltinModule('timers/promises')
+      let started = 0
+      process.getBuiltinModule('diagnostics_channel').subscribe('child_process', () => {
+        started += 1
+      })
+
+      node.usePeers(peers)
+      let most = 0
+      for (let before = 0; before < peers.length;) {
+        await nextTurn()
+        most = Math.max(most, started - before)
+        before = started
+      }
+      return most
+    }, names)
+    expect(mostInTurn).toBe(1)
+  })
+})
+
+describe('a node whose cable is pulled', () => {
+  test('reports that among the possible causes', async (t) => {
+    const [host] = new Lan(t, 1).hosts as [string]
+    // Without its other end, the card has an address and no carrier.
+    ip(`-n ${host.replace(/-1$/, '')} link set port0 down`)
+    const server = await Server.start(t, { host, mdns: true })
+    await expect
+      .poll(() => server.run(({ warnings }) => warnings))
+      .toEqual([expect.stringMatching(/only a loopback address\. Check the cable/)])
+  })
+})
+
+describe('a bundled application', () => {
+  test('runs if LevelDB is external as the manual says, and otherwise prints the remedy', () => {
+    const cwd = mkdtempSync(join(directory, 'app-'))
+    const [modules, recipe] = [join(cwd, 'node_modules'), example('library.md', 'npx esbuild')]
+    mkdirSync(join(modules, 'lampfield'), { recursive: true })
+    writeFileSync(join(modules, 'lampfield/index.ts'), `export * from '${root}/src/index.ts'`)
+    for (const name of ['classic-level', '.bin']) {
+      symlinkSync(join(root, 'node_modules', name), join(modules, name))
     }
-    return most
-  }, names)
-  expect(mostInTurn).toBe(1)
-})
-
-test('a server whose cable is pulled says so, among the causes that look alike', async (t) => {
-  const [host] = new Lan(t, 1).hosts as [string]
-  // Without its other end, the card has an address and no carrier.
-  ip(`-n ${host.replace(/-1$/, '')} link set port0 down`)
-  const server = await Server.start(t, { host, mdns: true })
-  await expect
-    .poll(() => server.run(({ warnings }) => warnings))
-    .toEqual([expect.stringMatching(/only a loopback address\. Check the cable/)])
-})
-
-test('the reducer of the manual runs when it is bundled as the manual says, and a bundle with LevelDB in it says what is wrong', () => {
-  const cwd = mkdtempSync(join(directory, 'app-'))
-  const [modules, recipe] = [join(cwd, 'node_modules'), example('library.md', 'npx esbuild')]
-  mkdirSync(join(modules, 'lampfield'), { recursive: true })
-  writeFileSync(join(modules, 'lampfield/index.ts'), `export * from '${root}/src/index.ts'`)
-  for (const name of ['classic-level', '.bin']) {
-    symlinkSync(join(root, 'node_modules', name), join(modules, name))
-  }
-  writeFileSync(join(cwd, 'app.ts'), example('library.md', 'entries.reduce'))
-  const run = (build: string): { stdout: string; stderr: string } =>
-    spawnSync('sh', ['-ec', `${build}\nnode app.mjs`], { cwd, encoding: 'utf8' })
-  expect(run(recipe).stdout).toBe('0.5\n')
-  const { stderr } = run(recipe.replace('--external:classic-level', ''))
-  expect(stderr).toMatch(
-    /^LampfieldError: the package classic-level.* cannot be loaded .*--external:classic-level/m,
-  )
+    writeFileSync(join(cwd, 'app.ts'), example('library.md', 'entries.reduce'))
+    const run = (build: string): { stdout: string; stderr: string } =>
+      spawnSync('sh', ['-ec', `${build}\nnode app.mjs`], { cwd, encoding: 'utf8' })
+    expect(run(recipe).stdout).toBe('0.5\n')
+    const { stderr } = run(recipe.replace('--external:classic-level', ''))
+    expect(stderr).toMatch(
+      /^LampfieldError: the package classic-level.* cannot be loaded .*--external:classic-level/m,
+    )
+  })
 })

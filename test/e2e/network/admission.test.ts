@@ -4,7 +4,7 @@
  */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { ip, Lan, route } from '../../support/lan.ts'
 import { pass } from '../../support/wait.ts'
 import type { Inside } from '../../support/server-process.ts'
@@ -28,75 +28,79 @@ const refusals = ({ warnings }: Inside): string[] =>
 const alarms = ({ node }: Inside): string => node.members()[0]!.alarms.join()
 const closed = { admit: 'known', mdns: true } as const
 
-test('a closed server meets its neighbour and a private address, and refuses a stranger with one line', async (t) => {
-  const [[here, beside], [far], [vpn]] = internet(t)
-  const server = await Server.start(t, { ...closed, host: here })
-  await server.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
-  const stranger = await Server.start(t, { host: far, peers: ['203.0.113.1'] })
-  await stranger.run(({ node }) => node.set('device_state', 'Custom:night', 'INUSE'))
-  await Server.start(t, { ...closed, host: beside })
-  await Server.start(t, { host: vpn, peers: ['203.0.113.1'] })
-  await server.until(hasJoined, 3)
+describe('admission without a cluster key', () => {
+  test('admit = known accepts only local and private addresses', async (t) => {
+    const [[here, beside], [far], [vpn]] = internet(t)
+    const server = await Server.start(t, { ...closed, host: here })
+    await server.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
+    const stranger = await Server.start(t, { host: far, peers: ['203.0.113.1'] })
+    await stranger.run(({ node }) => node.set('device_state', 'Custom:night', 'INUSE'))
+    await Server.start(t, { ...closed, host: beside })
+    await Server.start(t, { host: vpn, peers: ['203.0.113.1'] })
+    await server.until(hasJoined, 3)
 
-  // An announcement that comes through a router does not make the server dial.
-  const announce = `const tag = '_lampfield-' + crypto.hash('sha1', 'lampfield').slice(0, 8) + '._udp.local'
+    // An announcement that comes through a router does not make the server dial.
+    const announce = `const tag = '_lampfield-' + crypto.hash('sha1', 'lampfield').slice(0, 8) + '._udp.local'
     const answers = [{ name: tag, type: 'PTR', data: tag }, { name: tag, type: 'TXT', data: 'dnsaddr=/ip4/198.51.100.1/tcp/4001/p2p/' + process.argv[1] }]
     const socket = dgram.createSocket('udp4')
     socket.send(require('dns-packet').encode({ type: 'response', answers }), 5353, '203.0.113.1', () => socket.close())`
-  execFileSync('ip', [
-    'netns',
-    'exec',
-    far,
-    process.execPath,
-    '-e',
-    announce,
-    await stranger.run(({ node }) => node.peer),
-  ])
-  await stranger.until(({ node }) => node.members()[0]!.alarms.join().includes('stands alone'))
-  await pass(2000)
+    execFileSync('ip', [
+      'netns',
+      'exec',
+      far,
+      process.execPath,
+      '-e',
+      announce,
+      await stranger.run(({ node }) => node.peer),
+    ])
+    await stranger.until(({ node }) => node.members()[0]!.alarms.join().includes('stands alone'))
+    await pass(2000)
 
-  expect(await server.run(refusals)).toEqual([
-    expect.stringMatching(/^198\.51\.100\.1 was refused.*lampfield invite/),
-  ])
-  expect(await server.run(alarms)).toBe('')
-  expect(await server.run(({ node }) => node.list('device_state').map(({ key }) => key))).toEqual([
-    'PJSIP/alice',
-  ])
-  expect(
-    await stranger.run(({ node }) => [
-      node.members().length,
-      node.get('device_state', 'PJSIP/alice'),
-    ]),
-  ).toEqual([1, undefined])
-})
-
-test('a closed server lets in its peer by name, and the servers that this one knows', async (t) => {
-  const [[here], [peer, other]] = internet(t)
-  // "ip netns exec" shows this folder as /etc.
-  mkdirSync(`/etc/netns/${here}`, { recursive: true })
-  t.onTestFinished(() => rmSync(`/etc/netns/${here}`, { recursive: true }))
-  writeFileSync(`/etc/netns/${here}/hosts`, '198.51.100.1 branch.example\n')
-  // As behind NAT, the others can dial, and cannot be dialled.
-  for (const host of [peer, other]) {
-    ip(
-      `netns exec ${host} nft table inet t { chain c { type filter hook input priority 0 ; ip saddr 203.0.113.1 tcp dport 4001 drop ; } ; }`,
+    expect(await server.run(refusals)).toEqual([
+      expect.stringMatching(/^198\.51\.100\.1 was refused.*lampfield invite/),
+    ])
+    expect(await server.run(alarms)).toBe('')
+    expect(await server.run(({ node }) => node.list('device_state').map(({ key }) => key))).toEqual(
+      ['PJSIP/alice'],
     )
-  }
-  const server = await Server.start(t, { ...closed, host: here, peers: ['branch.example'] })
-  await Server.start(t, { ...closed, host: peer, peers: ['203.0.113.1'] })
-  await Server.start(t, { ...closed, host: other })
-  await server.until(({ node }) => node.members().filter(({ connected }) => connected).length === 3)
-})
+    expect(
+      await stranger.run(({ node }) => [
+        node.members().length,
+        node.get('device_state', 'PJSIP/alice'),
+      ]),
+    ).toEqual([1, undefined])
+  })
 
-test('without the setting everyone is let in, with an alarm on a public address', async (t) => {
-  const [[here], [far], [vpn]] = internet(t)
-  const server = await Server.start(t, { host: here })
-  const others = await Promise.all(
-    [far, vpn].map((host) => Server.start(t, { host, peers: ['203.0.113.1'] })),
-  )
-  await server.until(hasJoined, 3)
-  expect(await server.run(alarms)).toMatch(
-    /no cluster key.*public address 203\.0\.113\.1.*lampfield invite/,
-  )
-  expect(await others[1]!.run(alarms)).toBe('')
+  test('admit = known accepts a named peer and the servers that it knows', async (t) => {
+    const [[here], [peer, other]] = internet(t)
+    // "ip netns exec" shows this folder as /etc.
+    mkdirSync(`/etc/netns/${here}`, { recursive: true })
+    t.onTestFinished(() => rmSync(`/etc/netns/${here}`, { recursive: true }))
+    writeFileSync(`/etc/netns/${here}/hosts`, '198.51.100.1 branch.example\n')
+    // As behind NAT, the others can dial, and cannot be dialled.
+    for (const host of [peer, other]) {
+      ip(
+        `netns exec ${host} nft table inet t { chain c { type filter hook input priority 0 ; ip saddr 203.0.113.1 tcp dport 4001 drop ; } ; }`,
+      )
+    }
+    const server = await Server.start(t, { ...closed, host: here, peers: ['branch.example'] })
+    await Server.start(t, { ...closed, host: peer, peers: ['203.0.113.1'] })
+    await Server.start(t, { ...closed, host: other })
+    await server.until(
+      ({ node }) => node.members().filter(({ connected }) => connected).length === 3,
+    )
+  })
+
+  test('the default accepts every host, with an alarm on a public address', async (t) => {
+    const [[here], [far], [vpn]] = internet(t)
+    const server = await Server.start(t, { host: here })
+    const others = await Promise.all(
+      [far, vpn].map((host) => Server.start(t, { host, peers: ['203.0.113.1'] })),
+    )
+    await server.until(hasJoined, 3)
+    expect(await server.run(alarms)).toMatch(
+      /no cluster key.*public address 203\.0\.113\.1.*lampfield invite/,
+    )
+    expect(await others[1]!.run(alarms)).toBe('')
+  })
 })

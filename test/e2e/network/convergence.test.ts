@@ -3,7 +3,7 @@
  * virtual time.
  */
 import { createNode, type Node, type NodeOptions } from 'lampfield'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { readOptions } from '../../../src/cluster/options.ts'
 import { Libp2pNetwork } from '../../../src/cluster/network/libp2p-network.ts'
 import { pass, until } from '../../support/wait.ts'
@@ -54,83 +54,87 @@ class Firewalled {
   }
 }
 
-test('two sites of 7 servers share all states over the one link between them, which comes up last', async (t) => {
-  let isUp = false
-  const cluster = new Firewalled(
-    t,
-    (from, to) => from[0] === to[0] || (isUp && from === 'b0' && to === 'a0'),
-  )
-  const { nodes } = cluster
-  for (const site of ['a', 'b']) {
-    const first = await cluster.start(`${site}0`, nodes.slice(0, 1))
-    for (let number = 1; number < 7; number += 1) await cluster.start(`${site}${number}`, [first])
-  }
-  await until(() =>
-    nodes.every(
-      (node) => node.stats()['connections'] === 6 && node.list('device_state').length === 7,
-    ),
-  )
-  // Gossipsub fills its mesh with the peers of the site.
-  await pass(1000)
-  isUp = true
-  await until(() => nodes.every((node) => node.list('device_state').length === 14))
-  await pass(3000)
-
-  // Gossip carries the changes across the link, so they need no sync each.
-  const seen: unknown[] = []
-  nodes[6]!.addEventListener('change', ({ detail }) => seen.push(detail.after))
-  const states = Array.from({ length: 100 }, (_, index) => (index % 2 === 0 ? 'RINGING' : 'INUSE'))
-  const questions = nodes[0]!.stats()['questions']!
-  for (const [index, state] of states.entries()) {
-    await nodes[13]!.set('device_state', 'b6', state)
-    await until(() => seen.length > index)
-  }
-  expect(seen).toEqual(states)
-  expect(nodes[0]!.stats()['questions']! - questions).toBeLessThan(states.length / 2)
-  for (const node of nodes) expect(await node.check()).toMatchObject({ agreed: true })
-})
-
-test('a node whose event loop is blocked for 0.8 s of every 2 drops a leader that has lost power', async (t) => {
-  const [leader, observer, third] = await startAll(t, [
-    { name: 'leader' },
-    { name: 'observer' },
-    { name: 'third' },
-  ])
-  await leader!.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
-  await observer!.until(
-    ({ node }) =>
-      node.get('device_state', 'PJSIP/alice') === 'INUSE' &&
-      node.leader('device_state')?.name === 'leader',
-  )
-  await observer!.run(
-    () =>
-      void setInterval(
-        () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800),
-        2000,
-      ),
-  )
-  await pass(5000)
-  leader!.signal('SIGSTOP')
-  await observer!.until(({ node }) => node.get('device_state', 'PJSIP/alice') === undefined)
-  for (const server of [observer!, third!]) {
-    await server.until(({ node }) => node.leader('device_state')?.name !== 'leader')
-    const dead = await server.run(({ events }) =>
-      events.flatMap(({ detail }) => (detail.to === 'dead' ? detail.name : [])),
+describe('the convergence of real nodes', () => {
+  test('two sites of 7 servers share all states over the one link between them, which comes up last', async (t) => {
+    let isUp = false
+    const cluster = new Firewalled(
+      t,
+      (from, to) => from[0] === to[0] || (isUp && from === 'b0' && to === 'a0'),
     )
-    expect(dead).toEqual(['leader'])
-  }
-})
+    const { nodes } = cluster
+    for (const site of ['a', 'b']) {
+      const first = await cluster.start(`${site}0`, nodes.slice(0, 1))
+      for (let number = 1; number < 7; number += 1) await cluster.start(`${site}${number}`, [first])
+    }
+    await until(() =>
+      nodes.every(
+        (node) => node.stats()['connections'] === 6 && node.list('device_state').length === 7,
+      ),
+    )
+    // Gossipsub fills its mesh with the peers of the site.
+    await pass(1000)
+    isUp = true
+    await until(() => nodes.every((node) => node.list('device_state').length === 14))
+    await pass(3000)
 
-test('a branch joins, although another one behind NAT has a standby pair', async (t) => {
-  const cluster = new Firewalled(t, (from, to) => to === 'office' || from[0] === to[0])
-  const office = await cluster.start('office', [])
-  const entityId = '02:00:00:00:00:77'
-  await cluster.start('pair1', [office], { entityId })
-  await cluster.start('pair2', [office], { entityId }, true)
-  await until(() => office.members().length === 3)
-  const branch = await cluster.start('branch', [office])
-  expect(await branch.settled()).toMatchObject({ agreed: true })
-  await expect
-    .poll(() => branch.members().map(({ name, standby }) => (standby ? `(${name})` : name)))
-    .toEqual(['branch', 'office', 'pair1', '(pair2)'])
+    // Gossip carries the changes across the link, so they need no sync each.
+    const seen: unknown[] = []
+    nodes[6]!.addEventListener('change', ({ detail }) => seen.push(detail.after))
+    const states = Array.from({ length: 100 }, (_, index) =>
+      index % 2 === 0 ? 'RINGING' : 'INUSE',
+    )
+    const questions = nodes[0]!.stats()['questions']!
+    for (const [index, state] of states.entries()) {
+      await nodes[13]!.set('device_state', 'b6', state)
+      await until(() => seen.length > index)
+    }
+    expect(seen).toEqual(states)
+    expect(nodes[0]!.stats()['questions']! - questions).toBeLessThan(states.length / 2)
+    for (const node of nodes) expect(await node.check()).toMatchObject({ agreed: true })
+  })
+
+  test('a node whose event loop is blocked for 0.8 s of every 2 drops a leader that has lost power', async (t) => {
+    const [leader, observer, third] = await startAll(t, [
+      { name: 'leader' },
+      { name: 'observer' },
+      { name: 'third' },
+    ])
+    await leader!.run(({ node }) => node.set('device_state', 'PJSIP/alice', 'INUSE'))
+    await observer!.until(
+      ({ node }) =>
+        node.get('device_state', 'PJSIP/alice') === 'INUSE' &&
+        node.leader('device_state')?.name === 'leader',
+    )
+    await observer!.run(
+      () =>
+        void setInterval(
+          () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 800),
+          2000,
+        ),
+    )
+    await pass(5000)
+    leader!.signal('SIGSTOP')
+    await observer!.until(({ node }) => node.get('device_state', 'PJSIP/alice') === undefined)
+    for (const server of [observer!, third!]) {
+      await server.until(({ node }) => node.leader('device_state')?.name !== 'leader')
+      const dead = await server.run(({ events }) =>
+        events.flatMap(({ detail }) => (detail.to === 'dead' ? detail.name : [])),
+      )
+      expect(dead).toEqual(['leader'])
+    }
+  })
+
+  test('a branch joins, although another one behind NAT has a standby pair', async (t) => {
+    const cluster = new Firewalled(t, (from, to) => to === 'office' || from[0] === to[0])
+    const office = await cluster.start('office', [])
+    const entityId = '02:00:00:00:00:77'
+    await cluster.start('pair1', [office], { entityId })
+    await cluster.start('pair2', [office], { entityId }, true)
+    await until(() => office.members().length === 3)
+    const branch = await cluster.start('branch', [office])
+    expect(await branch.settled()).toMatchObject({ agreed: true })
+    await expect
+      .poll(() => branch.members().map(({ name, standby }) => (standby ? `(${name})` : name)))
+      .toEqual(['branch', 'office', 'pair1', '(pair2)'])
+  })
 })

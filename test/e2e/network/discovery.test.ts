@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as dns from 'dns-packet'
 import type { Plugin } from 'esbuild'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { ControlClient } from '../../../src/control/client/client.ts'
 import { bundle, bundleRevision, bundleVariant } from '../../support/bundle.ts'
 import { ip, Lan, route } from '../../support/lan.ts'
@@ -63,64 +63,6 @@ function twoHosts(t: TestContext): [string, string] {
 const alone = '@libp2p/mdns alone'
 const releases = (Object.keys(programs) as Program[]).filter((program) => program !== alone)
 
-test.for<[finder: Program, found: Program, first: 'finder' | 'found']>([
-  [alone, alone, 'finder'],
-  [alone, alone, 'found'],
-  ...releases.map((release): [Program, Program, 'found'] => [release, alone, 'found']),
-  ...releases.map((release): [Program, Program, 'found'] => [alone, release, 'found']),
-])('%s finds %s, when the %s one starts first', async ([finder, found, first], t) => {
-  if (!has('root', 'nft')) t.skip()
-  const [here, there] = twoHosts(t)
-  // Only the finder can dial.
-  const rule = 'type filter hook input priority 0; tcp flags & (syn | ack) == syn drop;'
-  execFileSync('ip', ['netns', 'exec', here, 'nft', `table inet t { chain c { ${rule} }; }`])
-
-  const starts = [() => startDaemon(t, here, finder), () => startDaemon(t, there, found)]
-  const [startFirst, startSecond] = first === 'finder' ? starts : starts.toReversed()
-  const earlier = await startFirst!()
-  await earlier.setDeviceState('PJSIP/alice', 'INUSE')
-  // A node answers once a second, and has just answered its own query.
-  await pass(1000)
-  const later = await startSecond!()
-
-  const stateOf = async () => (await later.deviceState('PJSIP/alice')).state
-  await expect.poll(stateOf, { timeout: 20_000 }).toBe('INUSE')
-})
-
-test('an answer by unicast makes a node dial only if it comes from the local network', async (t) => {
-  const lans = ['10.77.0', '10.78.0'].map(
-    (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
-  )
-  route(t, lans)
-  const [here, near, far] = lans.flatMap(({ hosts }) => hosts) as [string, string, string]
-  const server = await Server.start(t, { host: here, cluster: 'office', mdns: true })
-
-  for (const host of [far, near]) {
-    const other = await Server.start(t, {
-      host,
-      cluster: 'office',
-      name: host === far ? 'far' : 'near',
-    })
-    const address = await other.run(({ node }) => `${node.addresses()[0]}/p2p/${node.peer}`)
-    const name = serviceTagOf('office')
-    const answer = dns.encode({
-      type: 'response',
-      answers: [
-        { name, type: 'PTR', data: `other.${name}` },
-        { name: `other.${name}`, type: 'TXT', data: `dnsaddr=${address}` },
-      ],
-    })
-    await other.run((_, packet) => {
-      process.getBuiltinModule('dgram').createSocket('udp4').send(packet, 5353, '10.77.0.1')
-    }, answer)
-  }
-
-  const names = () => server.run(({ node }) => node.members().map(({ name }) => name))
-  await expect.poll(names).toContain('near')
-  await pass(1000)
-  expect(await names()).not.toContain('far')
-})
-
 /** The UDP packets that the host of a process has sent, over IPv4 and IPv6. */
 function packetsSentBy({ pid }: ChildProcess): number {
   const [, ip4] = /^Udp: \d+ \d+ \d+ (\d+)/m.exec(readFileSync(`/proc/${pid}/net/snmp`, 'utf8'))!
@@ -130,32 +72,92 @@ function packetsSentBy({ pid }: ChildProcess): number {
 
 const nodeCount = Number(process.env['SERVERS'] ?? 30)
 
-test(`${nodeCount} nodes send few packets at rest, and under a flood of queries`, async (t) => {
-  const [here, there] = twoHosts(t)
-  const crowd = run(t, here, await bundle('test/support/mdns-nodes.ts'), String(nodeCount))
-  await once(crowd.stdout!, 'data')
-  await pass(3000)
+describe('mDNS discovery', () => {
+  test.for<[finder: Program, found: Program, first: 'finder' | 'found']>([
+    [alone, alone, 'finder'],
+    [alone, alone, 'found'],
+    ...releases.map((release): [Program, Program, 'found'] => [release, alone, 'found']),
+    ...releases.map((release): [Program, Program, 'found'] => [alone, release, 'found']),
+  ])('%s finds %s, when the %s one starts first', async ([finder, found, first], t) => {
+    if (!has('root', 'nft')) t.skip()
+    const [here, there] = twoHosts(t)
+    // Only the finder can dial.
+    const rule = 'type filter hook input priority 0; tcp flags & (syn | ack) == syn drop;'
+    execFileSync('ip', ['netns', 'exec', here, 'nft', `table inet t { chain c { ${rule} }; }`])
 
-  const packetsPerSecond = async (phase: string, seconds: number): Promise<number> => {
-    const before = packetsSentBy(crowd)
-    await pass(1000 * seconds)
-    const rate = (packetsSentBy(crowd) - before) / seconds
-    process.stderr.write(`${nodeCount} nodes ${phase}: ${rate.toFixed(1)} packets a second\n`)
-    return rate
-  }
-  // Each node queries once a minute. About three nodes answer in a second, and one announces.
-  const rateMax = nodeCount / 60 + 10
-  expect(await packetsPerSecond('at rest', nodeCount / 5)).toBeLessThan(rateMax)
+    const starts = [() => startDaemon(t, here, finder), () => startDaemon(t, there, found)]
+    const [startFirst, startSecond] = first === 'finder' ? starts : starts.toReversed()
+    const earlier = await startFirst!()
+    await earlier.setDeviceState('PJSIP/alice', 'INUSE')
+    // A node answers once a second, and has just answered its own query.
+    await pass(1000)
+    const later = await startSecond!()
 
-  const query = dns.encode({
-    type: 'query',
-    questions: [{ name: serviceTagOf('crowd'), type: 'PTR' }],
+    const stateOf = async () => (await later.deviceState('PJSIP/alice')).state
+    await expect.poll(stateOf, { timeout: 20_000 }).toBe('INUSE')
   })
-  const flood = `const socket = dgram.createSocket('udp4')
+
+  test('a unicast answer causes a dial only if it comes from the local network', async (t) => {
+    const lans = ['10.77.0', '10.78.0'].map(
+      (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
+    )
+    route(t, lans)
+    const [here, near, far] = lans.flatMap(({ hosts }) => hosts) as [string, string, string]
+    const server = await Server.start(t, { host: here, cluster: 'office', mdns: true })
+
+    for (const host of [far, near]) {
+      const other = await Server.start(t, {
+        host,
+        cluster: 'office',
+        name: host === far ? 'far' : 'near',
+      })
+      const address = await other.run(({ node }) => `${node.addresses()[0]}/p2p/${node.peer}`)
+      const name = serviceTagOf('office')
+      const answer = dns.encode({
+        type: 'response',
+        answers: [
+          { name, type: 'PTR', data: `other.${name}` },
+          { name: `other.${name}`, type: 'TXT', data: `dnsaddr=${address}` },
+        ],
+      })
+      await other.run((_, packet) => {
+        process.getBuiltinModule('dgram').createSocket('udp4').send(packet, 5353, '10.77.0.1')
+      }, answer)
+    }
+
+    const names = () => server.run(({ node }) => node.members().map(({ name }) => name))
+    await expect.poll(names).toContain('near')
+    await pass(1000)
+    expect(await names()).not.toContain('far')
+  })
+
+  test(`${nodeCount} nodes send few packets at rest, and under a flood of queries`, async (t) => {
+    const [here, there] = twoHosts(t)
+    const crowd = run(t, here, await bundle('test/support/mdns-nodes.ts'), String(nodeCount))
+    await once(crowd.stdout!, 'data')
+    await pass(3000)
+
+    const packetsPerSecond = async (phase: string, seconds: number): Promise<number> => {
+      const before = packetsSentBy(crowd)
+      await pass(1000 * seconds)
+      const rate = (packetsSentBy(crowd) - before) / seconds
+      process.stderr.write(`${nodeCount} nodes ${phase}: ${rate.toFixed(1)} packets a second\n`)
+      return rate
+    }
+    // Each node queries once a minute. About three nodes answer in a second, and one announces.
+    const rateMax = nodeCount / 60 + 10
+    expect(await packetsPerSecond('at rest', nodeCount / 5)).toBeLessThan(rateMax)
+
+    const query = dns.encode({
+      type: 'query',
+      questions: [{ name: serviceTagOf('crowd'), type: 'PTR' }],
+    })
+    const flood = `const socket = dgram.createSocket('udp4')
     setInterval(() => socket.send(Buffer.from('${query.toString('hex')}', 'hex'), 5353, '224.0.0.251'), 10)
     console.log('flooding')`
-  await once(run(t, there, '-e', flood).stdout!, 'data')
-  const flooded = await packetsPerSecond('under 100 queries a second', nodeCount / 5)
-  expect(flooded).toBeLessThan(rateMax)
-  expect(flooded, 'the nodes still answer').toBeGreaterThan(1)
+    await once(run(t, there, '-e', flood).stdout!, 'data')
+    const flooded = await packetsPerSecond('under 100 queries a second', nodeCount / 5)
+    expect(flooded).toBeLessThan(rateMax)
+    expect(flooded, 'the nodes still answer').toBeGreaterThan(1)
+  })
 })

@@ -1,5 +1,5 @@
 import { setTimeout } from 'node:timers/promises'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import type { Inside } from '../../support/server-process.ts'
 import { Lan } from '../../support/lan.ts'
 import { expectWithin, hasJoined, startAll, type Server } from '../../support/servers.ts'
@@ -59,85 +59,87 @@ async function cutAndHeal(t: TestContext, mdns: boolean): Promise<void> {
   await show(servers, lamps, 'RINGING')
 }
 
-test('a server that is cut off is dead within 5 s, and after the cut all changes are everywhere', async (t) => {
-  await Promise.all([true, false].map((mdns) => cutAndHeal(t, mdns)))
-})
+describe('real nodes under faults', () => {
+  test('detect a partition within 5 s, and converge after it', async (t) => {
+    await Promise.all([true, false].map((mdns) => cutAndHeal(t, mdns)))
+  })
 
-test('the end of a killed process is seen before a heartbeat is missing', async (t) => {
-  const heartbeatMs = 10_000
-  const servers = await startAll(t, [{ heartbeatMs }, { heartbeatMs }, { heartbeatMs }])
-  await set(servers, 'INUSE')
-  // A neighbour that still looks far is no witness of the crash of a near one.
-  await Promise.all(servers.map((each) => each.until(areNear)))
-  // One of them has heard more of the third than the other.
-  await servers[0]!.run(async ({ node }) => void (await node.check()))
-  servers[2]!.signal('SIGKILL')
-  const killedAt = performance.now()
-  await show(servers.slice(0, 2), lampsOf(servers).slice(2), undefined)
-  expect(performance.now() - killedAt).toBeLessThan(heartbeatMs)
-})
+  test('detect a killed process before it misses a heartbeat', async (t) => {
+    const heartbeatMs = 10_000
+    const servers = await startAll(t, [{ heartbeatMs }, { heartbeatMs }, { heartbeatMs }])
+    await set(servers, 'INUSE')
+    // A neighbour that still looks far is no witness of the crash of a near one.
+    await Promise.all(servers.map((each) => each.until(areNear)))
+    // One of them has heard more of the third than the other.
+    await servers[0]!.run(async ({ node }) => void (await node.check()))
+    servers[2]!.signal('SIGKILL')
+    const killedAt = performance.now()
+    await show(servers.slice(0, 2), lampsOf(servers).slice(2), undefined)
+    expect(performance.now() - killedAt).toBeLessThan(heartbeatMs)
+  })
 
-test('a server that was suspended for 10 s accuses no other one when it continues', async (t) => {
-  const servers = await startAll(t, [{}, {}, {}])
-  await set(servers, 'INUSE')
-  await show(servers, lampsOf(servers), 'INUSE')
-  servers[0]!.signal('SIGSTOP')
-  await setTimeout(10_000)
-  const continuedAt = Date.now()
-  servers[0]!.signal('SIGCONT')
-  await show(servers, lampsOf(servers).slice(0, 1), 'INUSE')
-  await setTimeout(5000)
-  for (const server of servers) {
-    expect(await server.run(hasJoined, 3)).toBe(true)
-    const isDeath = ({ events }: Inside, since: number) =>
-      events.filter(
-        ({ at, type, detail }) => at > since && type === 'member' && detail.to === 'dead',
-      )
-    expect(await server.run(isDeath, continuedAt)).toEqual([])
-  }
-})
-
-test('a server that is frozen while another one stops for a restart gets the goodbye, and keeps the lamps', async (t) => {
-  const servers = await startAll(t, [{}, {}])
-  const [leaving, frozen] = servers as [Server, Server]
-  await set(servers, 'INUSE')
-  await show(servers, lampsOf(servers), 'INUSE')
-  // It then sends before it reads. The second write to a closed socket fails, and Node.js discards
-  // what is still unread.
-  const hasThawed = frozen.run(async ({ node }) => {
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200)
-    for (const lamp of ['PJSIP/3', 'PJSIP/4', 'PJSIP/5']) {
-      await node.set('device_state', lamp, 'INUSE')
-      for (let tick = 0; tick < 10; tick += 1) {
-        await new Promise((resolve) => process.nextTick(resolve))
-      }
+  test('suspect no healthy server after being suspended for 10 s', async (t) => {
+    const servers = await startAll(t, [{}, {}, {}])
+    await set(servers, 'INUSE')
+    await show(servers, lampsOf(servers), 'INUSE')
+    servers[0]!.signal('SIGSTOP')
+    await setTimeout(10_000)
+    const continuedAt = Date.now()
+    servers[0]!.signal('SIGCONT')
+    await show(servers, lampsOf(servers).slice(0, 1), 'INUSE')
+    await setTimeout(5000)
+    for (const server of servers) {
+      expect(await server.run(hasJoined, 3)).toBe(true)
+      const isDeath = ({ events }: Inside, since: number) =>
+        events.filter(
+          ({ at, type, detail }) => at > since && type === 'member' && detail.to === 'dead',
+        )
+      expect(await server.run(isDeath, continuedAt)).toEqual([])
     }
   })
-  await setTimeout(100)
-  await leaving.run(({ node }) => node.stop({ returnMs: 60_000 }))
-  leaving.signal('SIGKILL')
-  await hasThawed
-  await frozen.until(({ node }) => node.members().some(({ connected }) => !connected))
-  // Longer than a server without a goodbye counts.
-  await setTimeout(3000)
-  expect(await frozen.run(({ node }) => node.get('device_state', 'PJSIP/1'))).toBe('INUSE')
-})
 
-// The time limits of a stream or a socket would end the wait as well, after 40 s or more.
-test('a node stops although a server never answers its goodbye', { timeout: 30_000 }, async (t) => {
-  const [leaving, frozen] = (await startAll(t, [{}, {}])) as [Server, Server]
-  frozen.signal('SIGSTOP')
-  await leaving.run(({ node }) => node.stop())
-  expect(await leaving.run(({ node }) => node.status)).toBe('stopped')
-})
+  test('honour a planned restart that was announced while they were frozen', async (t) => {
+    const servers = await startAll(t, [{}, {}])
+    const [leaving, frozen] = servers as [Server, Server]
+    await set(servers, 'INUSE')
+    await show(servers, lampsOf(servers), 'INUSE')
+    // It then sends before it reads. The second write to a closed socket fails, and Node.js
+    // discards what is still unread.
+    const hasThawed = frozen.run(async ({ node }) => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200)
+      for (const lamp of ['PJSIP/3', 'PJSIP/4', 'PJSIP/5']) {
+        await node.set('device_state', lamp, 'INUSE')
+        for (let tick = 0; tick < 10; tick += 1) {
+          await new Promise((resolve) => process.nextTick(resolve))
+        }
+      }
+    })
+    await setTimeout(100)
+    await leaving.run(({ node }) => node.stop({ returnMs: 60_000 }))
+    leaving.signal('SIGKILL')
+    await hasThawed
+    await frozen.until(({ node }) => node.members().some(({ connected }) => !connected))
+    // Longer than a server without a goodbye counts.
+    await setTimeout(3000)
+    expect(await frozen.run(({ node }) => node.get('device_state', 'PJSIP/1'))).toBe('INUSE')
+  })
 
-test('branches that are connected only with the head office see each other', async (t) => {
-  const lan = new Lan(t, 7)
-  lan.separate(lan.hosts.slice(1))
-  const options = lan.hosts.map((host) => ({ host }))
-  const servers = await startAll(t, options)
-  await set(servers, 'INUSE')
-  await show(servers, lampsOf(servers), 'INUSE')
-  await setTimeout(5000)
-  for (const server of servers) expect(await server.run(hasJoined, 7)).toBe(true)
+  // The time limits of a stream or a socket would end the wait as well, after 40 s or more.
+  test('stop although a peer never answers their goodbye', { timeout: 30_000 }, async (t) => {
+    const [leaving, frozen] = (await startAll(t, [{}, {}])) as [Server, Server]
+    frozen.signal('SIGSTOP')
+    await leaving.run(({ node }) => node.stop())
+    expect(await leaving.run(({ node }) => node.status)).toBe('stopped')
+  })
+
+  test('reach other branches through the head office', async (t) => {
+    const lan = new Lan(t, 7)
+    lan.separate(lan.hosts.slice(1))
+    const options = lan.hosts.map((host) => ({ host }))
+    const servers = await startAll(t, options)
+    await set(servers, 'INUSE')
+    await show(servers, lampsOf(servers), 'INUSE')
+    await setTimeout(5000)
+    for (const server of servers) expect(await server.run(hasJoined, 7)).toBe(true)
+  })
 })

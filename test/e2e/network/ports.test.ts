@@ -3,7 +3,7 @@ import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { Lan } from '../../support/lan.ts'
 import { has, makeDirectory } from '../../support/machine.ts'
@@ -35,33 +35,32 @@ async function run(program: string, host: string, ...flags: readonly string[]) {
   }
 }
 
-test.runIf(has('root', 'ip'))(
-  'a new data directory listens on one port, also at its second start',
-  async (t) => {
+describe('the listening ports', () => {
+  test.runIf(has('root', 'ip'))('are one for a new data directory, across restarts', async (t) => {
     const [host] = new Lan(t, 1).hosts as [string]
     for (let start = 0; start < 2; start++) {
       const { ports, log } = await run(today, host)
       expect(ports).toEqual([4001])
       expect(log).toContain('listens on TCP port 4001 for other nodes, UDP port 5353 for mDNS')
     }
-  },
-)
+  })
 
-test.runIf(has('root', 'ip'))(
-  'a data directory of 0.5.0 keeps both ports and names them, until the manual closes one',
-  async (t) => {
-    const [host] = new Lan(t, 1).hosts as [string]
-    const before = await run(await bundleRevision('999e915'), host)
-    expect(before.ports).toHaveLength(2)
+  test.runIf(has('root', 'ip'))(
+    'stay two for a data directory of 0.5.0, until one is closed as the manual says',
+    async (t) => {
+      const [host] = new Lan(t, 1).hosts as [string]
+      const before = await run(await bundleRevision('999e915'), host)
+      expect(before.ports).toHaveLength(2)
 
-    for (let start = 0; start < 2; start++) {
-      const { ports, log } = await run(today, host)
-      expect(ports).toEqual(before.ports)
-      expect(log).toContain(`listens on TCP port 4001 and ${ports[1]} for other nodes`)
-    }
+      for (let start = 0; start < 2; start++) {
+        const { ports, log } = await run(today, host)
+        expect(ports).toEqual(before.ports)
+        expect(log).toContain(`listens on TCP port 4001 and ${ports[1]} for other nodes`)
+      }
 
-    const config = join(directory, 'lampfield.conf')
-    writeFileSync(config, example('security.md', 'listen = '))
-    expect((await run(today, host, '--config', config)).ports).toEqual([4001])
-  },
-)
+      const config = join(directory, 'lampfield.conf')
+      writeFileSync(config, example('security.md', 'listen = '))
+      expect((await run(today, host, '--config', config)).ports).toEqual([4001])
+    },
+  )
+})

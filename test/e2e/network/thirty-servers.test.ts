@@ -1,4 +1,4 @@
-import { test } from 'vitest'
+import { describe, test } from 'vitest'
 import type { Inside } from '../../support/server-process.ts'
 import { startAll } from '../../support/servers.ts'
 
@@ -9,18 +9,20 @@ const count = Number(process.env['SERVERS'] ?? 0)
 const isConnected = ({ node }: Inside, count: number): boolean =>
   node.stats()['connections'] === count - 1 && node.list('device_state').length === count
 
-test.runIf(count > 0)(
-  'thirty servers that start together with one address converge in the end',
-  async (t) => {
-    const options = Array.from({ length: count }, (_, index) => ({ name: `server${index}` }))
-    const servers = await startAll(t, options)
-    await Promise.all(
-      servers.map((each, index) =>
-        each.run(({ node }, key) => node.set('device_state', key, 'INUSE'), `PJSIP/${index}`),
-      ),
-    )
-    await Promise.all(servers.map((each) => each.until(isConnected, count)))
-    for (const each of servers) await each.until(async ({ node }) => (await node.check()).agreed)
-  },
-  400_000,
-)
+describe('thirty servers', () => {
+  test.runIf(count > 0)(
+    'converge when they start together with one seed',
+    async (t) => {
+      const options = Array.from({ length: count }, (_, index) => ({ name: `server${index}` }))
+      const servers = await startAll(t, options)
+      await Promise.all(
+        servers.map((each, index) =>
+          each.run(({ node }, key) => node.set('device_state', key, 'INUSE'), `PJSIP/${index}`),
+        ),
+      )
+      await Promise.all(servers.map((each) => each.until(isConnected, count)))
+      for (const each of servers) await each.until(async ({ node }) => (await node.check()).agreed)
+    },
+    400_000,
+  )
+})

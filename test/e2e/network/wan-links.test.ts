@@ -111,8 +111,8 @@ async function listen(t: TestContext, host: string, code: string): Promise<void>
   await once(child.stdout, 'data')
 }
 
-describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
-  test('no lamp changes while a line is out for 4 or for 10 s, and all go off when it stays out', async (t) => {
+describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites on WAN links', () => {
+  test('keep their states in outages of up to 10 s, but not in a lasting one', async (t) => {
     const { lines, servers } = await startSites(t, { nat: true }, { nat: true })
     for (const ms of [4000, 10_000]) {
       lines[0]!.isOut = true
@@ -131,7 +131,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     }
   })
 
-  test('no lamp changes in an outage of 5 s that is followed by 2 s of delay', async (t) => {
+  test('keep their states in an outage of 5 s followed by 2 s of delay', async (t) => {
     const { lines, servers } = await startSites(t, { nat: true, roundTripMs: 100 })
     lines[0]!.isOut = true
     await pass(5000)
@@ -140,7 +140,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     t.expect(await lostLamps(servers)).toEqual([])
   })
 
-  test('no lamp changes while a backup fills 1 Mbit/s, and a node that restarts meanwhile connects', async (t) => {
+  test('keep their states and reconnect while a backup saturates 1 Mbit/s', async (t) => {
     const { host, lines, servers } = await startSites(t, {
       kbitPerSecond: 1000,
       bufferMs: 3000,
@@ -155,7 +155,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     t.expect(await servers[1]!.run(({ warnings }) => warnings)).toEqual([])
   })
 
-  test('no lamp changes when the head office restarts and its branches are behind NAT, and it waits for them', async (t) => {
+  test('keep their states behind NAT when the head office restarts', async (t) => {
     const { servers } = await startSites(t, { nat: true }, { nat: true })
     await servers[0]!.run(restart)
     const known = await servers[0]!.run(async ({ node }) =>
@@ -166,7 +166,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     t.expect(await lostLamps(servers)).toEqual([])
   })
 
-  test('no lamp changes in a planned restart at 600 ms', async (t) => {
+  test('keep their states in a planned restart at a round trip of 600 ms', async (t) => {
     const { servers } = await startSites(t, { roundTripMs: 600, nat: true })
     for (const [index, name] of ['office', 'branch0'].entries()) {
       await servers[index]!.run(restart)
@@ -178,7 +178,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
   })
 
   test.for([256, 64])(
-    '5,000 devices reach a new site at %i kbit/s, once and compressed',
+    'send 5,000 devices to a new site at %i kbit/s, once and compressed',
     async (kbitPerSecond, t) => {
       const { hosts } = new Lan(t, 3)
       const line = await Line.open(t, addRouter(hosts), {
@@ -205,7 +205,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     },
   )
 
-  test('a peer is found by its name although the first name server is dead', async (t) => {
+  test('resolve a peer although the first name server is down', async (t) => {
     const { host, lines } = await connect(t, { nat: true })
     // 10.77.0.1 answers each question for an IPv4 address with its own. The router, 10.77.0.2,
     // answers none.
@@ -239,7 +239,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     await branch.until(hasJoined, 2)
   })
 
-  test('an alarm names the server and the MTU when a tunnel drops packets above 1,400 bytes', async (t) => {
+  test('raise the MTU alarm when a tunnel drops packets above 1,400 bytes', async (t) => {
     const { host, lines } = await connect(t, { mtu: 1400 })
     const office = await start(t, host, 'office')
     await office.run(publishManyPackets)
@@ -259,7 +259,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
     t.expect(await branch.run(hasAlarm, 'MTU')).toBe(true)
   })
 
-  test('the MTU alarm also comes when both servers dial at once, and have two connections', async (t) => {
+  test('raise the MTU alarm even if both servers dial at once', async (t) => {
     // The round trip is long enough for the two dials to cross.
     const { host, lines } = await connect(t, { mtu: 1400, roundTripMs: 400 })
     const office = await start(t, host, 'office')
@@ -276,7 +276,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
   test.for([
     ['identify', 576],
     ['the first sync', 700],
-  ] as const)('a node joins alone, with the alarm, when a tunnel drops %s', async ([, mtu], t) => {
+  ] as const)('join alone, with an alarm, when a tunnel drops %s', async ([, mtu], t) => {
     const { host, lines } = await connect(t, { mtu })
     await start(t, host, 'office')
     const branch = await start(t, lines[0]!.host, 'branch')
@@ -286,7 +286,7 @@ describe.runIf(has('root', 'ip', 'nft', 'perl')).concurrent('sites', () => {
   })
 
   test.for([[[]], [clusterKey]])(
-    'a port forward without a node behind it is named, and no key is blamed (%#)',
+    'report a port forward without a node, instead of a wrong key (%#)',
     async ([key], t) => {
       const { host, lines } = await connect(t, {})
       // As Docker's proxy and HAProxy do it.

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { containerOn, Lan } from '../../support/lan.ts'
 import { has } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
@@ -7,13 +7,11 @@ import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const dockerEntity = '02:42:ac:11:00:02'
 
-test.runIf(has('root', 'ip', 'mmdebstrap', 'nft')).for([
-  ['both nodes are new', ''],
-  ['the first node has this ID too', `entity_id = ${dockerEntity}`],
-])(
-  'two containers whose Asterisks have one entity ID share their lamps: %s',
-  { timeout: 1_200_000 },
-  async ([, setting], t) => {
+describe('two containers whose Asterisks have one entity ID', () => {
+  test.runIf(has('root', 'ip', 'mmdebstrap', 'nft')).for([
+    ['both nodes are new', ''],
+    ['the first node has this ID too', `entity_id = ${dockerEntity}`],
+  ])('share their states: %s', { timeout: 1_200_000 }, async ([, setting], t) => {
     const containers = new Lan(t, 2).hosts.map((host) => containerOn(t, host))
     const [a, b] = (await startPbxServers(t, [plain, plain], containers)) as [PbxServer, PbxServer]
     const show = (device: string, state: string): Promise<void> =>
@@ -36,5 +34,5 @@ test.runIf(has('root', 'ip', 'mmdebstrap', 'nft')).for([
     // What a program sets replaces the own state of Asterisk.
     await b.run('lampfield set Custom:lamp NOT_INUSE')
     await show('Custom:lamp', 'NOT_INUSE')
-  },
-)
+  })
+})

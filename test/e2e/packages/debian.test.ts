@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { expect, test as anyTest } from 'vitest'
+import { describe, expect, test as anyTest } from 'vitest'
 import { buildDebianPackage } from '../../support/bundle.ts'
 import { has } from '../../support/machine.ts'
 import { example, root } from '../../support/manual-pages.ts'
@@ -42,213 +42,217 @@ dpkg-deb -Znone --build next earlier.deb`
   await execute('sh', ['-c', script, 'sh', directory, root])
 }
 
-test(
-  'a new Debian system installs, upgrades, removes and purges Lampfield',
-  { timeout: 900_000 },
-  async (t) => {
-    const { hosts } = new Lan(t, 1)
-    const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
-    t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
-    const debian = join(directory, 'root')
-    const [fresh] = await Promise.all([newDebian('bookworm'), buildPackages(directory)])
-    await execute('cp', ['--archive', fresh, debian])
-    for (const name of ['first.deb', 'next.deb', 'earlier.deb']) {
-      await rename(join(directory, name), join(debian, 'srv', name))
-    }
-    // A server of release 0.1 ran here.
-    await cp(
-      join(import.meta.dirname, '../../compat/data-0.1'),
-      join(debian, 'var/lib/lampfield'),
-      {
-        recursive: true,
-      },
-    )
-    const system = await DebianSystem.start(t, debian, hosts[0]!)
-    // As from a script: a question would end the installation.
-    const install = (name: string): Promise<string> =>
-      system.run(`apt-get install -y /srv/${name}.deb 2>&1 </dev/null`)
+describe('the Debian package', () => {
+  test(
+    'is installed, upgraded, removed and purged on a new system',
+    { timeout: 900_000 },
+    async (t) => {
+      const { hosts } = new Lan(t, 1)
+      const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
+      t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
+      const debian = join(directory, 'root')
+      const [fresh] = await Promise.all([newDebian('bookworm'), buildPackages(directory)])
+      await execute('cp', ['--archive', fresh, debian])
+      for (const name of ['first.deb', 'next.deb', 'earlier.deb']) {
+        await rename(join(directory, name), join(debian, 'srv', name))
+      }
+      // A server of release 0.1 ran here.
+      await cp(
+        join(import.meta.dirname, '../../compat/data-0.1'),
+        join(debian, 'var/lib/lampfield'),
+        {
+          recursive: true,
+        },
+      )
+      const system = await DebianSystem.start(t, debian, hosts[0]!)
+      // As from a script: a question would end the installation.
+      const install = (name: string): Promise<string> =>
+        system.run(`apt-get install -y /srv/${name}.deb 2>&1 </dev/null`)
 
-    const installation = example('install.md', 'apt install')
-    const first = `cd /srv && cp first.deb lampfield_1.deb && ${installation.trim()} -y 2>&1 </dev/null && rm lampfield_1.deb`
-    expect(await system.run(first)).toContain('lampfield asterisk setup')
-    expect(await system.run('ls /usr/share/doc/lampfield/manual')).toContain('install.md')
-    expect(
+      const installation = example('install.md', 'apt install')
+      const first = `cd /srv && cp first.deb lampfield_1.deb && ${installation.trim()} -y 2>&1 </dev/null && rm lampfield_1.deb`
+      expect(await system.run(first)).toContain('lampfield asterisk setup')
+      expect(await system.run('ls /usr/share/doc/lampfield/manual')).toContain('install.md')
+      expect(
+        await system.run(
+          'systemctl is-active lampfield; systemctl is-enabled lampfield; command -v node || echo no Node.js',
+        ),
+      ).toBe('active\nenabled\nno Node.js')
+      expect(await system.run('lampfield --version')).toMatch(/^\d+\.\d+\.\d+\nNode\.js 24\./)
+      expect(await system.run('lampfield members; lampfield devices')).toMatch(
+        /02:11:22:33:44:55[^]*Custom:door +RINGING\nCustom:night +INUSE/,
+      )
+
+      // A second node of another user would have the same entity ID, and replace the states of the
+      // service.
+      expect(await system.run("su -s /bin/sh nobody -c 'lampfield start' 2>&1 || true")).toMatch(
+        /\/var\/lib\/lampfield\/store.* cannot be used .*--data-dir/,
+      )
+
+      const second = '--data-dir /var/tmp/second'
+      system.spawn(`lampfield ${second} start --name second`)
+      await until(() => system.shows('lampfield members', 'second'))
+      await system.run('lampfield set Custom:door INUSE')
+      await until(() => system.shows(`lampfield ${second} get Custom:door`, 'INUSE'))
+      const changes = system.spawn(`lampfield ${second} watch --json`)
+
+      const changeName = "sed -i 's/^.general.$/&\\nname = first/' /etc/lampfield/lampfield.conf"
+      await system.run(`${changeName} && systemctl reload lampfield`)
+      await until(() =>
+        system.shows('journalctl --unit lampfield', 'the node must be restarted for name'),
+      )
+      await install('next')
+      await until(() => system.shows('lampfield check --others 1', 'all agree'))
+      await until(() => system.shows(`lampfield ${second} members`, 'first'))
+      expect(changes(), 'no lamp changes during an upgrade').toBe('')
+
+      await system.run('apt-get remove -y lampfield')
+      await until(() => changes().includes('"after":null'))
+      expect(
+        await system.run(
+          'ls /etc/lampfield /var/lib/lampfield; ls /usr/lib/lampfield 2>&1 || true',
+        ),
+      ).toMatch(/lampfield.conf[^]*No such file/)
+      await system.run('apt-get purge -y lampfield')
+      expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
+
+      // The user of the service must not make root write a file for it.
       await system.run(
-        'systemctl is-active lampfield; systemctl is-enabled lampfield; command -v node || echo no Node.js',
-      ),
-    ).toBe('active\nenabled\nno Node.js')
-    expect(await system.run('lampfield --version')).toMatch(/^\d+\.\d+\.\d+\nNode\.js 24\./)
-    expect(await system.run('lampfield members; lampfield devices')).toMatch(
-      /02:11:22:33:44:55[^]*Custom:door +RINGING\nCustom:night +INUSE/,
-    )
-
-    // A second node of another user would have the same entity ID, and replace the states of the
-    // service.
-    expect(await system.run("su -s /bin/sh nobody -c 'lampfield start' 2>&1 || true")).toMatch(
-      /\/var\/lib\/lampfield\/store.* cannot be used .*--data-dir/,
-    )
-
-    const second = '--data-dir /var/tmp/second'
-    system.spawn(`lampfield ${second} start --name second`)
-    await until(() => system.shows('lampfield members', 'second'))
-    await system.run('lampfield set Custom:door INUSE')
-    await until(() => system.shows(`lampfield ${second} get Custom:door`, 'INUSE'))
-    const changes = system.spawn(`lampfield ${second} watch --json`)
-
-    const changeName = "sed -i 's/^.general.$/&\\nname = first/' /etc/lampfield/lampfield.conf"
-    await system.run(`${changeName} && systemctl reload lampfield`)
-    await until(() =>
-      system.shows('journalctl --unit lampfield', 'the node must be restarted for name'),
-    )
-    await install('next')
-    await until(() => system.shows('lampfield check --others 1', 'all agree'))
-    await until(() => system.shows(`lampfield ${second} members`, 'first'))
-    expect(changes(), 'no lamp changes during an upgrade').toBe('')
-
-    await system.run('apt-get remove -y lampfield')
-    await until(() => changes().includes('"after":null'))
-    expect(
-      await system.run('ls /etc/lampfield /var/lib/lampfield; ls /usr/lib/lampfield 2>&1 || true'),
-    ).toMatch(/lampfield.conf[^]*No such file/)
-    await system.run('apt-get purge -y lampfield')
-    expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
-
-    // The user of the service must not make root write a file for it.
-    await system.run(
-      'install -d -o lampfield /etc/lampfield && su -s /bin/sh lampfield -c "ln -s /etc/nologin /etc/lampfield/lampfield.conf"',
-    )
-    await expect(install('first')).rejects.toMatchObject({
-      stdout: expect.stringContaining('lampfield.conf cannot be changed'),
-    })
-    expect(await system.run('ls /etc/nologin 2>&1 || apt-get purge -y lampfield')).toContain(
-      'No such file',
-    )
-
-    // The package of release 0.2 asked about a changed configuration, and would have failed here.
-    await install('earlier')
-    await system.run(changeName)
-    await system.run('lampfield systemd >/etc/systemd/system/lampfield.service')
-    expect(await install('next')).toContain('rm /etc/systemd/system/lampfield.service')
-    expect(await system.run('cat /etc/lampfield/lampfield.conf; ls /etc/lampfield')).toMatch(
-      /\nname = first\n[^]*\nlampfield\.conf$/,
-    )
-    await system.run(
-      'rm /etc/systemd/system/lampfield.service && systemctl daemon-reload && systemctl restart lampfield',
-    )
-
-    // An old systemd loses notifications, so it must not wait for them.
-    const manner = 'systemctl show --property Type,WatchdogUSec lampfield'
-    const old = `#!/bin/sh\n[ "$1" = --version ] && echo 'systemd 241 (241)' || exec /bin/systemctl "$@"`
-    await writeFile(join(debian, 'usr/sbin/systemctl'), old, { mode: 0o755 })
-    expect(
-      await system.run(`dpkg-reconfigure lampfield && ${manner} && lampfield systemd`),
-    ).toMatch(/^Type=simple\nWatchdogUSec=0\n[^]*Type=simple\nNotify/)
-    expect(
-      await system.run(`rm /usr/sbin/systemctl && dpkg-reconfigure lampfield && ${manner}`),
-    ).toBe('Type=notify\nWatchdogUSec=30s')
-
-    // A fault that lasts is no reason to start ten times a second.
-    await system.run(
-      'systemctl stop lampfield && rm /var/lib/lampfield/store/CURRENT && systemctl start --no-block lampfield',
-    )
-    await until(() =>
-      system.shows(
-        'journalctl --unit lampfield',
-        'the store in /var/lib/lampfield/store is damaged',
-      ),
-    )
-    await setTimeout(2000)
-    expect(await system.run('systemctl show --property NRestarts --value lampfield')).toBe('0')
-    await system.run('apt-get purge -y lampfield')
-    expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
-  },
-)
-
-test(
-  'three servers on two networks share lamps after four commands, and a stranger gets nothing',
-  { timeout: 900_000 },
-  async (t) => {
-    const lans = ['203.0.113', '198.51.100'].map(
-      (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
-    )
-    route(t, lans)
-    const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
-    t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
-    const file = await debianPackage()
-    const [install, invite, joinLine, setUp] = example('README.md', 'apt install')
-      .split('\n')
-      .map((line) => line.replace(/ *#.*/, '')) as [string, string, string, string]
-    expect(
-      example('security.md', 'lampfield invite') + example('security.md', 'lampfield join'),
-    ).toBe(`${invite}\n${joinLine}\n`)
-    expect(example('asterisk.md', 'asterisk setup')).toBe(`${setUp}\n`)
-
-    const systems: DebianSystem[] = []
-    for (const [index, host] of lans.flatMap(({ hosts }) => hosts).entries()) {
-      const debian = join(directory, `pbx${index + 1}`)
-      await execute('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
-      await copyFile(file, join(debian, 'srv/lampfield_1.deb'))
-      await writeFile(join(debian, 'etc/hostname'), `pbx${index + 1}`)
-      // A PBX with phones on pjsip.
-      await writeFile(
-        join(debian, 'etc/asterisk/pjsip.conf'),
-        '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n',
+        'install -d -o lampfield /etc/lampfield && su -s /bin/sh lampfield -c "ln -s /etc/nologin /etc/lampfield/lampfield.conf"',
       )
-      await writeFile(
-        join(debian, 'etc/asterisk/modules.conf'),
-        '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
+      await expect(install('first')).rejects.toMatchObject({
+        stdout: expect.stringContaining('lampfield.conf cannot be changed'),
+      })
+      expect(await system.run('ls /etc/nologin 2>&1 || apt-get purge -y lampfield')).toContain(
+        'No such file',
       )
-      await writeFile(
-        join(debian, 'etc/asterisk/extensions.conf'),
-        '[default]\nexten => 100,hint,Custom:door\n',
+
+      // The package of release 0.2 asked about a changed configuration, and would have failed here.
+      await install('earlier')
+      await system.run(changeName)
+      await system.run('lampfield systemd >/etc/systemd/system/lampfield.service')
+      expect(await install('next')).toContain('rm /etc/systemd/system/lampfield.service')
+      expect(await system.run('cat /etc/lampfield/lampfield.conf; ls /etc/lampfield')).toMatch(
+        /\nname = first\n[^]*\nlampfield\.conf$/,
       )
-      const system = await DebianSystem.start(t, debian, host)
-      await system.run(`cd /srv && ${install} -y </dev/null`)
-      systems.push(system)
-    }
-    const [first, second, far, stranger] = systems as [
-      DebianSystem,
-      DebianSystem,
-      DebianSystem,
-      DebianSystem,
-    ]
-    await stranger.run(
-      "sed -i 's/^admit = known/peer = 203.0.113.1/' /etc/lampfield/lampfield.conf && systemctl restart lampfield",
-    )
-    await stranger.run('lampfield set Custom:night INUSE')
-    await until(() => first.shows('journalctl --unit lampfield', '198.51.100.2 was refused'))
+      await system.run(
+        'rm /etc/systemd/system/lampfield.service && systemctl daemon-reload && systemctl restart lampfield',
+      )
 
-    // The first two have met without a key.
-    await until(() => first.shows('lampfield members', 'pbx2'))
-    expect(await first.run(`echo n | ${invite} 2>&1 || ls /etc/lampfield`)).toMatch(
-      /without a key: pbx2\.[^]*\nlampfield\.conf$/,
-    )
-    const line = await first.run(`echo y | ${invite}`)
-    expect(await second.run(`echo ${line} | ${joinLine}`)).toContain('met pbx1.')
-    expect(await far.run(`${joinLine} ${line}`)).toMatch(/met pbx1/)
-    expect(
-      await far.run('stat -c "%U %a" /etc/lampfield/cluster.key /etc/lampfield/lampfield.conf'),
-    ).toBe('lampfield 600\nroot 644')
-    for (const system of [first, second, far]) await system.run(`${setUp} --yes`)
+      // An old systemd loses notifications, so it must not wait for them.
+      const manner = 'systemctl show --property Type,WatchdogUSec lampfield'
+      const old = `#!/bin/sh\n[ "$1" = --version ] && echo 'systemd 241 (241)' || exec /bin/systemctl "$@"`
+      await writeFile(join(debian, 'usr/sbin/systemctl'), old, { mode: 0o755 })
+      expect(
+        await system.run(`dpkg-reconfigure lampfield && ${manner} && lampfield systemd`),
+      ).toMatch(/^Type=simple\nWatchdogUSec=0\n[^]*Type=simple\nNotify/)
+      expect(
+        await system.run(`rm /usr/sbin/systemctl && dpkg-reconfigure lampfield && ${manner}`),
+      ).toBe('Type=notify\nWatchdogUSec=30s')
 
-    await far.run('asterisk -rx "devstate change Custom:door INUSE"')
-    for (const system of [first, second]) {
-      await until(() => system.shows('asterisk -rx "core show hints"', 'State:InUse'))
-    }
-    await until(() => first.shows('lampfield check --others 2', 'all agree'))
-    await until(() =>
-      first.shows(
-        'journalctl --unit lampfield',
-        '198.51.100.2 tried to connect without the cluster key',
-      ),
-    )
-    expect(await stranger.run('lampfield get Custom:door')).toBe('INVALID')
-    expect(await first.run('lampfield get Custom:night')).toBe('INVALID')
+      // A fault that lasts is no reason to start ten times a second.
+      await system.run(
+        'systemctl stop lampfield && rm /var/lib/lampfield/store/CURRENT && systemctl start --no-block lampfield',
+      )
+      await until(() =>
+        system.shows(
+          'journalctl --unit lampfield',
+          'the store in /var/lib/lampfield/store is damaged',
+        ),
+      )
+      await setTimeout(2000)
+      expect(await system.run('systemctl show --property NRestarts --value lampfield')).toBe('0')
+      await system.run('apt-get purge -y lampfield')
+      expect(await system.run("find / -xdev -name '*lampfield*'")).toBe('')
+    },
+  )
 
-    // A server that cannot meet the others says why.
-    lans[1]!.unplug(lans[1]!.hosts[1]!)
-    expect(await stranger.run(`${joinLine} ${line} || echo failed`)).toMatch(
-      /met no other one[^]*203\.0\.113\.1[^]*stands alone[^]*failed$/,
-    )
-  },
-)
+  test(
+    'forms a private cluster of three servers on two networks in four commands',
+    { timeout: 900_000 },
+    async (t) => {
+      const lans = ['203.0.113', '198.51.100'].map(
+        (network) => new Lan(t, 2, (number) => `${network}.${number}/24`),
+      )
+      route(t, lans)
+      const directory = await mkdtemp(join(tmpdir(), 'lampfield-debian-'))
+      t.onTestFinished(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
+      const file = await debianPackage()
+      const [install, invite, joinLine, setUp] = example('README.md', 'apt install')
+        .split('\n')
+        .map((line) => line.replace(/ *#.*/, '')) as [string, string, string, string]
+      expect(
+        example('security.md', 'lampfield invite') + example('security.md', 'lampfield join'),
+      ).toBe(`${invite}\n${joinLine}\n`)
+      expect(example('asterisk.md', 'asterisk setup')).toBe(`${setUp}\n`)
+
+      const systems: DebianSystem[] = []
+      for (const [index, host] of lans.flatMap(({ hosts }) => hosts).entries()) {
+        const debian = join(directory, `pbx${index + 1}`)
+        await execute('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
+        await copyFile(file, join(debian, 'srv/lampfield_1.deb'))
+        await writeFile(join(debian, 'etc/hostname'), `pbx${index + 1}`)
+        // A PBX with phones on pjsip.
+        await writeFile(
+          join(debian, 'etc/asterisk/pjsip.conf'),
+          '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n',
+        )
+        await writeFile(
+          join(debian, 'etc/asterisk/modules.conf'),
+          '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
+        )
+        await writeFile(
+          join(debian, 'etc/asterisk/extensions.conf'),
+          '[default]\nexten => 100,hint,Custom:door\n',
+        )
+        const system = await DebianSystem.start(t, debian, host)
+        await system.run(`cd /srv && ${install} -y </dev/null`)
+        systems.push(system)
+      }
+      const [first, second, far, stranger] = systems as [
+        DebianSystem,
+        DebianSystem,
+        DebianSystem,
+        DebianSystem,
+      ]
+      await stranger.run(
+        "sed -i 's/^admit = known/peer = 203.0.113.1/' /etc/lampfield/lampfield.conf && systemctl restart lampfield",
+      )
+      await stranger.run('lampfield set Custom:night INUSE')
+      await until(() => first.shows('journalctl --unit lampfield', '198.51.100.2 was refused'))
+
+      // The first two have met without a key.
+      await until(() => first.shows('lampfield members', 'pbx2'))
+      expect(await first.run(`echo n | ${invite} 2>&1 || ls /etc/lampfield`)).toMatch(
+        /without a key: pbx2\.[^]*\nlampfield\.conf$/,
+      )
+      const line = await first.run(`echo y | ${invite}`)
+      expect(await second.run(`echo ${line} | ${joinLine}`)).toContain('met pbx1.')
+      expect(await far.run(`${joinLine} ${line}`)).toMatch(/met pbx1/)
+      expect(
+        await far.run('stat -c "%U %a" /etc/lampfield/cluster.key /etc/lampfield/lampfield.conf'),
+      ).toBe('lampfield 600\nroot 644')
+      for (const system of [first, second, far]) await system.run(`${setUp} --yes`)
+
+      await far.run('asterisk -rx "devstate change Custom:door INUSE"')
+      for (const system of [first, second]) {
+        await until(() => system.shows('asterisk -rx "core show hints"', 'State:InUse'))
+      }
+      await until(() => first.shows('lampfield check --others 2', 'all agree'))
+      await until(() =>
+        first.shows(
+          'journalctl --unit lampfield',
+          '198.51.100.2 tried to connect without the cluster key',
+        ),
+      )
+      expect(await stranger.run('lampfield get Custom:door')).toBe('INVALID')
+      expect(await first.run('lampfield get Custom:night')).toBe('INVALID')
+
+      // A server that cannot meet the others says why.
+      lans[1]!.unplug(lans[1]!.hosts[1]!)
+      expect(await stranger.run(`${joinLine} ${line} || echo failed`)).toMatch(
+        /met no other one[^]*203\.0\.113\.1[^]*stands alone[^]*failed$/,
+      )
+    },
+  )
+})

@@ -59,8 +59,8 @@ const pbx = (include: string): Kind => ({
   },
 })
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
-  test('the nodes of compose.yaml meet behind the name of their service', async (t) => {
+describe.runIf(has('root', 'ip', 'mmdebstrap'))('the container manifests', () => {
+  test('the nodes of compose.yaml discover each other by their service name', async (t) => {
     const { services, secrets } = parse(read('src/packaging/compose.yaml'))
     const [[name, service]] = Object.entries<any>(services) as [[string, any]]
     const file = await prepare(forCompose, example('containers.md', 'chgrp'))
@@ -104,7 +104,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
   })
 
   test(
-    'rolling updates of kubernetes.yaml lose nothing, and leave no server dead',
+    'rolling updates of kubernetes.yaml lose no value and no server',
     { timeout: 300_000 + updates * 120_000 },
     async (t) => {
       const [service, deployment] = parseAllDocuments(read('src/packaging/kubernetes.yaml')).map(
@@ -201,7 +201,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('containers', () => {
     },
   )
 
-  test('Asterisk in another container is known by name to a node on two networks, also after either one is replaced', async (t) => {
+  test('a node on two networks finds its Asterisk by name, even after either is replaced', async (t) => {
     const network = new ContainerNetwork(t, 2, 'Docker')
     const conf = blocksOf('src/manual/containers.md').find(({ text }) =>
       text.includes('sip_listen'),

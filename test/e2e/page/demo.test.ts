@@ -3,7 +3,7 @@ import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { chmodSync, readdirSync } from 'node:fs'
 import { chromium, type Page } from 'playwright-core'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { has, makeDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
@@ -21,50 +21,52 @@ async function expectShown(page: Page, state: string, value: string): Promise<vo
   await expect.poll(textOf(page, '#values')).toContain(value)
 }
 
-test.runIf(has('chromium', 'script', 'pgrep'))(
-  'the pages show a partition, its healing, a crash and a restart, and Ctrl-C leaves nothing',
-  async (t) => {
-    execFileSync('npm', ['run', '--silent', 'build:page'], { cwd: root })
-    chmodSync(directory, 0o777)
-    const command = `exec '${process.execPath}' '${await bundle('src/cli/main.ts')}' demo --web`
-    const demo = spawn('script', ['-qfec', command, '/dev/null'], {
-      env: { PATH: process.env['PATH'], TMPDIR: directory, NO_COLOR: '1' },
-      ...(process.getuid?.() === 0 && nobody),
-    })
-    t.onTestFinished(() => void demo.kill('SIGKILL'))
-    let output = ''
-    demo.stdout.setEncoding('utf8').on('data', (part: string) => (output += part))
-    await expect.poll(() => output).toContain('Keys:')
+describe('demo --web', () => {
+  test.runIf(has('chromium', 'script', 'pgrep'))(
+    'shows a partition, a crash and their recovery, and cleans up on Ctrl-C',
+    async (t) => {
+      execFileSync('npm', ['run', '--silent', 'build:page'], { cwd: root })
+      chmodSync(directory, 0o777)
+      const command = `exec '${process.execPath}' '${await bundle('src/cli/main.ts')}' demo --web`
+      const demo = spawn('script', ['-qfec', command, '/dev/null'], {
+        env: { PATH: process.env['PATH'], TMPDIR: directory, NO_COLOR: '1' },
+        ...(process.getuid?.() === 0 && nobody),
+      })
+      t.onTestFinished(() => void demo.kill('SIGKILL'))
+      let output = ''
+      demo.stdout.setEncoding('utf8').on('data', (part: string) => (output += part))
+      await expect.poll(() => output).toContain('Keys:')
 
-    const browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
-    t.onTestFinished(() => browser.close())
-    const open = async (name: string): Promise<Page> => {
-      const page = await browser.newPage()
-      await page.goto(new RegExp(`page of ${name} is at (\\S+)`).exec(output)![1]!)
-      return page
-    }
-    const pbx1 = await open('pbx1')
-    const pbx3 = await open('pbx3')
-    await expect.poll(() => pbx1.locator('.lamp[data-device^="PJSIP/"]').count()).toBe(36)
+      const browser = await chromium.launch({ executablePath: '/usr/bin/chromium' })
+      t.onTestFinished(() => browser.close())
+      const open = async (name: string): Promise<Page> => {
+        const page = await browser.newPage()
+        await page.goto(new RegExp(`page of ${name} is at (\\S+)`).exec(output)![1]!)
+        return page
+      }
+      const pbx1 = await open('pbx1')
+      const pbx3 = await open('pbx3')
+      await expect.poll(() => pbx1.locator('.lamp[data-device^="PJSIP/"]').count()).toBe(36)
 
-    demo.stdin.write('p')
-    await expectShown(pbx1, 'RINGING', 'Ann')
-    await expectShown(pbx3, 'INUSE', 'Bob')
-    await expect.poll(textOf(pbx3, '#notices')).toContain('2 servers are unreachable')
+      demo.stdin.write('p')
+      await expectShown(pbx1, 'RINGING', 'Ann')
+      await expectShown(pbx3, 'INUSE', 'Bob')
+      await expect.poll(textOf(pbx3, '#notices')).toContain('2 servers are unreachable')
 
-    demo.stdin.write('h')
-    await expectShown(pbx1, 'RINGINUSE', 'Bob')
-    await expectShown(pbx3, 'RINGINUSE', 'Bob')
+      demo.stdin.write('h')
+      await expectShown(pbx1, 'RINGINUSE', 'Bob')
+      await expectShown(pbx3, 'RINGINUSE', 'Bob')
 
-    demo.stdin.write('k')
-    await expectShown(pbx3, 'INUSE', 'Bob')
-    demo.stdin.write('r')
-    await expectShown(pbx3, 'RINGINUSE', 'Bob')
-    await expect.poll(textOf(pbx1, '#agreement')).toBe('3 servers agree')
+      demo.stdin.write('k')
+      await expectShown(pbx3, 'INUSE', 'Bob')
+      demo.stdin.write('r')
+      await expectShown(pbx3, 'RINGINUSE', 'Bob')
+      await expect.poll(textOf(pbx1, '#agreement')).toBe('3 servers agree')
 
-    demo.stdin.write('\u0003')
-    await once(demo, 'exit')
-    expect(readdirSync(directory)).toEqual([])
-    await expect.poll(() => String(spawnSync('pgrep', ['-f', directory]).stdout)).toBe('')
-  },
-)
+      demo.stdin.write('\u0003')
+      await once(demo, 'exit')
+      expect(readdirSync(directory)).toEqual([])
+      await expect.poll(() => String(spawnSync('pgrep', ['-f', directory]).stdout)).toBe('')
+    },
+  )
+})

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { chromium, type Browser, type Locator, type Page } from 'playwright-core'
-import { afterAll, beforeAll, expect, onTestFinished, test as anyTest, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test as anyTest, vi } from 'vitest'
 import { ServedNode } from '../../support/served-node.ts'
 import { has } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
@@ -58,165 +58,166 @@ const textsInSight = (page: Page, selector: string): Promise<string[]> =>
     document.querySelectorAll('${selector}').forEach((element) => observer.observe(element))
   })`)
 
-test('the dense view shows all 150 lamps with their numbers', async () => {
-  const page = await open()
-  await button(page, 'Dense').click()
+describe('the page of an office with 150 phones', () => {
+  test('shows all lamps with their numbers in the dense view', async () => {
+    const page = await open()
+    await button(page, 'Dense').click()
 
-  await expect.poll(() => textsInSight(page, '.lamp b')).toEqual(numbers)
-})
+    await expect.poll(() => textsInSight(page, '.lamp b')).toEqual(numbers)
+  })
 
-test('search, grouping, density and the chosen state survive a reload', async () => {
-  const url = pbx1.url.replace('//', '//anyone:secret@')
-  const page = await open('', desktop, url)
-  await page.locator('#search').fill('PJSIP/10* pbx2')
-  await page.getByLabel('Group by').selectOption('Server')
-  await button(page, 'Dense').click()
-  await page.getByRole('button', { name: /^In use/ }).click()
-  expect(new URL(page.url()).search).toBe(
-    '?search=PJSIP%2F10*+pbx2&group=server&density=dense&state=INUSE',
+  test('keeps search, grouping, density and filter across a reload', async () => {
+    const url = pbx1.url.replace('//', '//anyone:secret@')
+    const page = await open('', desktop, url)
+    await page.locator('#search').fill('PJSIP/10* pbx2')
+    await page.getByLabel('Group by').selectOption('Server')
+    await button(page, 'Dense').click()
+    await page.getByRole('button', { name: /^In use/ }).click()
+    expect(new URL(page.url()).search).toBe(
+      '?search=PJSIP%2F10*+pbx2&group=server&density=dense&state=INUSE',
+    )
+
+    await page.reload()
+    await expect.poll(() => page.locator('.lamp').allInnerTexts()).toEqual(['107'])
+    expect(await page.locator('#field h3').first().innerText()).toBe('pbx2 1')
+  })
+
+  test.for([desktop, phone])(
+    'shows matching values and mailboxes without scrolling at $width pixels',
+    async (viewport) => {
+      const page = await open('', viewport)
+      await page.locator('#search').fill('234')
+
+      await expect
+        .poll(() => textsInSight(page, '#values li > b, #mailboxes li > b'))
+        .toEqual(['cidname/4930234', '234@default'])
+    },
   )
 
-  await page.reload()
-  await expect.poll(() => page.locator('.lamp').allInnerTexts()).toEqual(['107'])
-  expect(await page.locator('#field h3').first().innerText()).toBe('pbx2 1')
-})
+  test('adds, changes and deletes a value', async () => {
+    const page = await open()
+    const dialog = page.getByRole('dialog')
+    const shared = (): unknown => pbx2.node.get('shared_db', 'blocklist/+49 30?')
 
-test.for([desktop, phone])(
-  'a search shows its hits among values and mailboxes without scrolling at $width pixels',
-  async (viewport) => {
-    const page = await open('', viewport)
-    await page.locator('#search').fill('234')
+    await button(page, 'Add a value').click()
+    await dialog.getByLabel('Family and key').fill('blocklist/+49 30?')
+    await dialog.getByLabel('Value', { exact: true }).fill('<b>a & b</b>')
+    await button(dialog, 'Save').click()
+    await expect.poll(shared).toBe('<b>a & b</b>')
+
+    await button(page, 'Edit blocklist/+49 30?').click()
+    await dialog.getByLabel('Value', { exact: true }).fill('Dvořák')
+    await page.keyboard.press('Enter')
+    await expect.poll(shared).toBe('Dvořák')
+
+    await button(page, 'Edit blocklist/+49 30?').click()
+    await button(dialog, 'Delete').click()
+    await expect.poll(shared).toBe(undefined)
+  })
+
+  test('warns of a new value that is invalid or would replace another', async () => {
+    const page = await open()
+    const dialog = page.getByRole('dialog')
+    await button(page, 'Add a value').click()
+
+    await dialog.getByLabel('Family and key').fill('nofamily')
+    await button(dialog, 'Save').click()
+    expect(await dialog.getByRole('alert').innerText()).toContain('write a family and a key')
+
+    await dialog.getByLabel('Family and key').fill('cidname/4930100')
+    await expect.poll(() => dialog.innerText()).toContain('replaces its present value: Customer 0')
+  })
+
+  test('switches a Custom: lamp, with a note if another server overrules it', async () => {
+    await pbx1.node.set('device_state', 'Custom:night', 'NOT_INUSE')
+    const page = await open()
+    const dialog = page.getByRole('dialog')
+    await lamp(page, 'Custom:night').click()
+
+    await button(dialog, 'In use').click()
+    await expect.poll(() => pbx2.node.get('device_state', 'Custom:night')).toBe('INUSE')
+
+    await pbx2.node.set('device_state', 'Custom:night', 'INUSE')
+    await button(dialog, 'Not in use').click()
+    await expect.poll(() => dialog.innerText()).toContain("Another server's state takes precedence")
+
+    await pbx2.node.unset('device_state', 'Custom:night')
+    await button(dialog, 'Withdraw').click()
+    await expect.poll(() => lamp(page, 'Custom:night').count()).toBe(0)
+  })
+
+  test('offers no changes to the read-only token', async () => {
+    await using wall = await ServedNode.start('wall')
+    await wall.node.set('device_state', 'Custom:door', 'INUSE')
+    await wall.node.set('shared_db', 'desk/100', '5001')
+    const readTokenFile = join(wall.directory, 'read-token')
+    writeFileSync(readTokenFile, 'the-token-that-only-reads', { mode: 0o600 })
+    await wall.server.useHttp({ host: '127.0.0.1', port: 0, readTokenFile })
+
+    const page = await open('', desktop, wall.url.replace('//', '//tv:the-token-that-only-reads@'))
+    await page.getByText('Read-only').waitFor()
+    await lamp(page, 'Custom:door').click()
+    await page.getByText('Only one server reports it.').waitFor()
+
+    const changing = page.locator('button', { hasText: /^\s*(Set|Withdraw|Add|Edit|Busy)$/ })
+    expect(await changing.allInnerTexts()).toEqual([])
+  })
+
+  test('says that servers agree only if check does', async () => {
+    onTestFinished(() => void vi.restoreAllMocks())
+    const page = await open()
+    const agreement = (): Promise<string> => page.locator('#agreement').innerText()
+    await expect.poll(agreement).toBe('2 servers agree')
+
+    const report = await pbx1.node.check()
+    const members = report.members.map((member) => ({ ...member, verdict: 'differs' as const }))
+    vi.spyOn(pbx1.node, 'check').mockResolvedValue({ ...report, agreed: false, members })
+    await page.locator('#agreement').click()
+    await expect.poll(agreement).toBe('Servers differ')
+  })
+
+  test('does not say that servers agree while their reducers differ', async (t) => {
+    await using here = await ServedNode.start('here')
+    await here.node.set('device_state', 'Custom:night', 'INUSE')
+    const page = await open('', desktop, here.url)
+
+    const peers = here.node.addresses()
+    await Server.start(t, { cluster: 'control-test', peers, latestDevices: ['Custom:day'] })
+    await page.getByRole('alert').filter({ hasText: 'differently' }).waitFor()
 
     await expect
-      .poll(() => textsInSight(page, '#values li > b, #mailboxes li > b'))
-      .toEqual(['cidname/4930234', '234@default'])
-  },
-)
-
-test('a value is added, changed and deleted', async () => {
-  const page = await open()
-  const dialog = page.getByRole('dialog')
-  const shared = (): unknown => pbx2.node.get('shared_db', 'blocklist/+49 30?')
-
-  await button(page, 'Add a value').click()
-  await dialog.getByLabel('Family and key').fill('blocklist/+49 30?')
-  await dialog.getByLabel('Value', { exact: true }).fill('<b>a & b</b>')
-  await button(dialog, 'Save').click()
-  await expect.poll(shared).toBe('<b>a & b</b>')
-
-  await button(page, 'Edit blocklist/+49 30?').click()
-  await dialog.getByLabel('Value', { exact: true }).fill('Dvořák')
-  await page.keyboard.press('Enter')
-  await expect.poll(shared).toBe('Dvořák')
-
-  await button(page, 'Edit blocklist/+49 30?').click()
-  await button(dialog, 'Delete').click()
-  await expect.poll(shared).toBe(undefined)
-})
-
-test('the dialog of a new value says why it is refused, and which value it would replace', async () => {
-  const page = await open()
-  const dialog = page.getByRole('dialog')
-  await button(page, 'Add a value').click()
-
-  await dialog.getByLabel('Family and key').fill('nofamily')
-  await button(dialog, 'Save').click()
-  expect(await dialog.getByRole('alert').innerText()).toContain('write a family and a key')
-
-  await dialog.getByLabel('Family and key').fill('cidname/4930100')
-  await expect.poll(() => dialog.innerText()).toContain('replaces its present value: Customer 0')
-})
-
-test('a Custom: lamp is switched in its dialog, which says when another server overrules it', async () => {
-  await pbx1.node.set('device_state', 'Custom:night', 'NOT_INUSE')
-  const page = await open()
-  const dialog = page.getByRole('dialog')
-  await lamp(page, 'Custom:night').click()
-
-  await button(dialog, 'In use').click()
-  await expect.poll(() => pbx2.node.get('device_state', 'Custom:night')).toBe('INUSE')
-
-  await pbx2.node.set('device_state', 'Custom:night', 'INUSE')
-  await button(dialog, 'Not in use').click()
-  await expect.poll(() => dialog.innerText()).toContain("Another server's state takes precedence")
-
-  await pbx2.node.unset('device_state', 'Custom:night')
-  await button(dialog, 'Withdraw').click()
-  await expect.poll(() => lamp(page, 'Custom:night').count()).toBe(0)
-})
-
-test('the page offers no change to the read-only token', async () => {
-  await using wall = await ServedNode.start('wall')
-  await wall.node.set('device_state', 'Custom:door', 'INUSE')
-  await wall.node.set('shared_db', 'desk/100', '5001')
-  const readTokenFile = join(wall.directory, 'read-token')
-  writeFileSync(readTokenFile, 'the-token-that-only-reads', { mode: 0o600 })
-  await wall.server.useHttp({ host: '127.0.0.1', port: 0, readTokenFile })
-
-  const page = await open('', desktop, wall.url.replace('//', '//tv:the-token-that-only-reads@'))
-  await page.getByText('Read-only').waitFor()
-  await lamp(page, 'Custom:door').click()
-  await page.getByText('Only one server reports it.').waitFor()
-
-  const changing = page.locator('button', { hasText: /^\s*(Set|Withdraw|Add|Edit|Busy)$/ })
-  expect(await changing.allInnerTexts()).toEqual([])
-})
-
-test('the header says that servers agree only if the check does', async () => {
-  onTestFinished(() => void vi.restoreAllMocks())
-  const page = await open()
-  const agreement = (): Promise<string> => page.locator('#agreement').innerText()
-  await expect.poll(agreement).toBe('2 servers agree')
-
-  const report = await pbx1.node.check()
-  const members = report.members.map((member) => ({ ...member, verdict: 'differs' as const }))
-  vi.spyOn(pbx1.node, 'check').mockResolvedValue({ ...report, agreed: false, members })
-  await page.locator('#agreement').click()
-  await expect.poll(agreement).toBe('Servers differ')
-})
-
-test('no "servers agree" stands beside the alarm that their reducers differ', async (t) => {
-  await using here = await ServedNode.start('here')
-  await here.node.set('device_state', 'Custom:night', 'INUSE')
-  const page = await open('', desktop, here.url)
-
-  const peers = here.node.addresses()
-  await Server.start(t, { cluster: 'control-test', peers, latestDevices: ['Custom:day'] })
-  await page.getByRole('alert').filter({ hasText: 'differently' }).waitFor()
-
-  await expect
-    .poll(() => page.locator('#agreement').innerText())
-    .toMatch(/^(1 alarm|Servers differ)$/)
-})
-
-test('the list of servers and the feed say why a server is dead', async (t) => {
-  await using here = await ServedNode.start('here')
-  await here.node.set('device_state', 'Custom:night', 'INUSE')
-  const peers = here.node.addresses()
-  const there = await Server.start(t, { name: 'there', cluster: 'control-test', peers })
-  const page = await open('', desktop, here.url)
-  await expect.poll(() => page.locator('#agreement').innerText()).toBe('2 servers agree')
-
-  there.signal('SIGKILL')
-
-  const verdict = 'dead: its port is closed'
-  await expect.poll(() => page.locator('#servers').innerText()).toContain(verdict)
-  await expect.poll(() => page.locator('#feed').innerText()).toContain(`there is ${verdict}`)
-})
-
-test('the lamps of a dead server turn grey in place, and the feed has one line for it', async (t) => {
-  const peers = pbx1.node.addresses()
-  const pbx3 = await Server.start(t, { name: 'pbx3', cluster: 'control-test', peers })
-  await pbx3.run(async ({ node }) => {
-    for (let number = 50; number < 100; number += 1) {
-      await node.set('device_state', `PJSIP/${number}`, 'INUSE')
-    }
+      .poll(() => page.locator('#agreement').innerText())
+      .toMatch(/^(1 alarm|Servers differ)$/)
   })
-  const page = await open('?density=dense')
-  await expect.poll(() => page.locator('.lamp').count()).toBe(200)
-  expect(await page.locator('.lamp').first().innerText()).toBe('50')
-  await page.locator('#servers li', { hasText: 'pbx3' }).waitFor()
-  await page.evaluate(`{
+
+  test('says why a server is dead', async (t) => {
+    await using here = await ServedNode.start('here')
+    await here.node.set('device_state', 'Custom:night', 'INUSE')
+    const peers = here.node.addresses()
+    const there = await Server.start(t, { name: 'there', cluster: 'control-test', peers })
+    const page = await open('', desktop, here.url)
+    await expect.poll(() => page.locator('#agreement').innerText()).toBe('2 servers agree')
+
+    there.signal('SIGKILL')
+
+    const verdict = 'dead: its port is closed'
+    await expect.poll(() => page.locator('#servers').innerText()).toContain(verdict)
+    await expect.poll(() => page.locator('#feed').innerText()).toContain(`there is ${verdict}`)
+  })
+
+  test('greys out the lamps of a dead server in place, with one event', async (t) => {
+    const peers = pbx1.node.addresses()
+    const pbx3 = await Server.start(t, { name: 'pbx3', cluster: 'control-test', peers })
+    await pbx3.run(async ({ node }) => {
+      for (let number = 50; number < 100; number += 1) {
+        await node.set('device_state', `PJSIP/${number}`, 'INUSE')
+      }
+    })
+    const page = await open('?density=dense')
+    await expect.poll(() => page.locator('.lamp').count()).toBe(200)
+    expect(await page.locator('.lamp').first().innerText()).toBe('50')
+    await page.locator('#servers li', { hasText: 'pbx3' }).waitFor()
+    await page.evaluate(`{
     window.layouts = new Set()
     const placeOf = (lamp) => [lamp.dataset.device, lamp.getBoundingClientRect()]
     const record = () => layouts.add(JSON.stringify([...document.querySelectorAll('.lamp')].map(placeOf)))
@@ -224,15 +225,16 @@ test('the lamps of a dead server turn grey in place, and the feed has one line f
     new MutationObserver(record).observe(document.body, { childList: true, subtree: true })
   }`)
 
-  pbx3.signal('SIGKILL')
-  await page.getByRole('alert').filter({ hasText: '1 server is unreachable' }).waitFor()
-  await expect.poll(() => page.locator('.lamp.past').count()).toBe(50)
-  // The next poll drops the lamps that the page has only kept in place.
-  await page.waitForResponse(/\/members/)
-  await page.waitForResponse(/\/members/)
-  expect(await page.evaluate('layouts.size')).toBe(1)
+    pbx3.signal('SIGKILL')
+    await page.getByRole('alert').filter({ hasText: '1 server is unreachable' }).waitFor()
+    await expect.poll(() => page.locator('.lamp.past').count()).toBe(50)
+    // The next poll drops the lamps that the page has only kept in place.
+    await page.waitForResponse(/\/members/)
+    await page.waitForResponse(/\/members/)
+    expect(await page.evaluate('layouts.size')).toBe(1)
 
-  const [newest, before] = await page.locator('#feed li').allInnerTexts()
-  expect(newest).toContain('pbx3 is dead')
-  expect(before).not.toMatch(/No state|suspect/)
+    const [newest, before] = await page.locator('#feed li').allInnerTexts()
+    expect(newest).toContain('pbx3 is dead')
+    expect(before).not.toMatch(/No state|suspect/)
+  })
 })

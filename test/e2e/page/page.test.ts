@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import axe from 'axe-core'
 import { chromium, type Browser, type BrowserContextOptions, type Page } from 'playwright-core'
-import { afterAll, beforeAll, expect, test as anyTest, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test as anyTest, vi } from 'vitest'
 import { ServedNode } from '../../support/served-node.ts'
 import { has } from '../../support/machine.ts'
 import { Server } from '../../support/servers.ts'
@@ -60,284 +60,290 @@ async function visit(page: Page, url: string): Promise<Page> {
 
 const lamp = (device: string): string => `.lamp[data-device="${device}"]`
 
-test('a lamp that is set on one page lights on the page of the other server, which explains why', async () => {
-  const [here, there] = [await open(alpha.url), await open(beta.url)]
-  await here.getByLabel('Device', { exact: true }).fill('Custom:door')
-  await here.getByLabel('State', { exact: true }).selectOption('Ringing')
-  await here.getByRole('button', { name: 'Set', exact: true }).click()
-  await there.locator(`${lamp('Custom:door')}[data-state=RINGING]`).click()
-  const dialog = there.getByRole('dialog')
-  await dialog.getByText('Only one server reports it.').waitFor()
-  await alpha.node.set('device_state', 'Custom:door', 'INUSE')
-  await dialog.locator('h2', { hasText: 'In use' }).waitFor()
-  // It leaves the lamp as it is.
-  await beta.node.set('device_state', 'Custom:door', 'NOT_INUSE')
-  await dialog.locator('#history li', { hasText: 'beta' }).waitFor()
-  const history = await dialog.locator('#history li').allInnerTexts()
-  expect(history.map((line) => line.replace(/\s+/g, ' ').slice(9))).toEqual([
-    'beta Not in use',
-    'alpha In use',
-    'alpha Ringing',
-  ])
-  await beta.node.unset('device_state', 'Custom:door')
-  await Promise.all([here.close(), there.close()])
-})
-
-test('the page lists shared texts, and shows them as text', async () => {
-  const page = await open(beta.url)
-  await page.locator(lamp('Custom:door')).waitFor()
-  await alpha.node.set('shared_db', 'desk/104', '<b>5001</b>')
-  await page.locator('#values li', { hasText: 'desk/104 <b>5001</b> alpha' }).waitFor()
-  await page.locator('#feed li', { hasText: 'desk/104 <b>5001</b>' }).waitFor()
-  await alpha.node.unset('shared_db', 'desk/104')
-  await page.locator('#values li', { hasText: 'desk/104' }).waitFor({ state: 'detached' })
-  await page.close()
-})
-
-test('the page shows the expiry that its node reports, also a new one of an unchanged value', async (t) => {
-  let expiresAt = Date.UTC(2031, 11, 24, 18)
-  await beta.node.set('shared_db', 'visitor/1', 'lobby')
-  const explanation = beta.node.explain('device_state', 'Custom:door')
-  vi.spyOn(beta.node, 'list').mockImplementation(() => [
-    { key: 'visitor/1', value: 'lobby', expiresAt },
-  ])
-  vi.spyOn(beta.node, 'explain').mockReturnValue({
-    ...explanation,
-    entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })),
+describe('the page', () => {
+  test('shows and explains a state that was set on the page of another server', async () => {
+    const [here, there] = [await open(alpha.url), await open(beta.url)]
+    await here.getByLabel('Device', { exact: true }).fill('Custom:door')
+    await here.getByLabel('State', { exact: true }).selectOption('Ringing')
+    await here.getByRole('button', { name: 'Set', exact: true }).click()
+    await there.locator(`${lamp('Custom:door')}[data-state=RINGING]`).click()
+    const dialog = there.getByRole('dialog')
+    await dialog.getByText('Only one server reports it.').waitFor()
+    await alpha.node.set('device_state', 'Custom:door', 'INUSE')
+    await dialog.locator('h2', { hasText: 'In use' }).waitFor()
+    // It leaves the lamp as it is.
+    await beta.node.set('device_state', 'Custom:door', 'NOT_INUSE')
+    await dialog.locator('#history li', { hasText: 'beta' }).waitFor()
+    const history = await dialog.locator('#history li').allInnerTexts()
+    expect(history.map((line) => line.replace(/\s+/g, ' ').slice(9))).toEqual([
+      'beta Not in use',
+      'alpha In use',
+      'alpha Ringing',
+    ])
+    await beta.node.unset('device_state', 'Custom:door')
+    await Promise.all([here.close(), there.close()])
   })
-  t.onTestFinished(() => void vi.restoreAllMocks())
-  const page = await open(beta.url, { locale: 'en-US', timezoneId: 'UTC' })
-  await page
-    .locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24 18:00:00' })
-    .waitFor()
-  expiresAt += 60_000
-  await page.locator('#values li', { hasText: 'expires Dec 24 18:01:00' }).waitFor()
-  await page.locator(lamp('Custom:door')).click()
-  await page.getByRole('dialog').getByText('expires Dec 24 18:00:00').waitFor()
-  await beta.node.unset('shared_db', 'visitor/1')
-  await page.close()
-})
 
-test('people with a phone, a screen reader or a dark room can use it', async () => {
-  for (const options of [
-    {},
-    { colorScheme: 'dark', viewport: { width: 390, height: 844 } },
-  ] as const) {
-    const page = await open(alpha.url, options)
+  test('shows shared values as text, never as markup', async () => {
+    const page = await open(beta.url)
     await page.locator(lamp('Custom:door')).waitFor()
-    expect(await page.evaluate('document.documentElement.scrollWidth - innerWidth')).toBe(0)
-    await page.evaluate(axe.source)
-    const { violations } = (await page.evaluate('axe.run()')) as {
-      violations: { id: string; nodes: { html: string }[] }[]
-    }
-    expect(violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`)).toEqual([])
+    await alpha.node.set('shared_db', 'desk/104', '<b>5001</b>')
+    await page.locator('#values li', { hasText: 'desk/104 <b>5001</b> alpha' }).waitFor()
+    await page.locator('#feed li', { hasText: 'desk/104 <b>5001</b>' }).waitFor()
+    await alpha.node.unset('shared_db', 'desk/104')
+    await page.locator('#values li', { hasText: 'desk/104' }).waitFor({ state: 'detached' })
     await page.close()
-  }
-})
-
-test('ten tabs of one browser all stay live', async () => {
-  const context = await browser.newContext()
-  const tabs: Page[] = []
-  for (let number = 0; number < 10; number += 1) {
-    tabs.push(await visit(await context.newPage(), alpha.url))
-  }
-  for (const state of ['ONHOLD', 'BUSY'] as const) {
-    await beta.node.set('device_state', 'Custom:tabs', state)
-    await Promise.all(
-      tabs.map((tab) => tab.locator(`${lamp('Custom:tabs')}[data-state=${state}]`).waitFor()),
-    )
-  }
-  await beta.node.unset('device_state', 'Custom:tabs')
-  await context.close()
-})
-
-test('among 20,000 devices one is found by search, by state and with the keyboard alone', async () => {
-  for (let number = 0; number < deviceCount; number += 1) {
-    void beta.node.set(
-      'device_state',
-      `PJSIP/${10_000 + number}`,
-      number % 100 === 0 ? 'BUSY' : 'NOT_INUSE',
-    )
-  }
-  const page = await open(alpha.url)
-  await page.locator('#total', { hasText: (deviceCount + 1).toLocaleString('en') }).waitFor()
-  await page.getByRole('button', { name: /^Busy 200$/ }).click()
-  await page.keyboard.press('/')
-  await page.keyboard.type('2990')
-  await expect.poll(() => page.locator('.lamp').count()).toBe(1)
-  await page.getByRole('button', { name: /^Busy/ }).click()
-  await page.locator('#search').fill('beta PJSIP/*00 busy')
-  await page.locator(lamp('PJSIP/10000')).waitFor()
-  await page.locator(lamp('PJSIP/10001')).waitFor({ state: 'detached' })
-  await page.locator('#search').fill('')
-  await page.getByRole('listbox').focus()
-  await page.keyboard.press('End')
-  await page.keyboard.press('End')
-  await page.keyboard.press('ArrowLeft')
-  await page.keyboard.press('Enter')
-  await page.getByRole('dialog').getByText('PJSIP/29998').waitFor()
-  await page.keyboard.press('Escape')
-  await page.getByRole('dialog').waitFor({ state: 'detached' })
-  expect(await page.locator('#active-lamp').getAttribute('aria-posinset')).toBe(String(deviceCount))
-  await page.close()
-})
-
-test('a silent Asterisk, a server that died and a lost connection are announced', async (t) => {
-  const gamma = await Server.start(t, {
-    name: 'gamma',
-    cluster: 'control-test',
-    peers: alpha.node.addresses(),
   })
-  await gamma.run(async ({ node }) => {
-    await node.set('device_state', 'PJSIP/gamma', 'INUSE')
-    await node.set('device_state', 'Custom:door', 'BUSY')
-    node.introduce(() => ({ page: 'https://gamma.example/', asterisk: 'silent' }))
-  })
-  const page = await open(alpha.url)
-  problems.push('Asterisk does not answer')
-  await page.getByRole('alert').filter({ hasText: 'Asterisk does not answer' }).waitFor()
-  await page.locator('#servers [data-status=alive]', { hasText: 'gamma' }).first().waitFor()
-  const link = page
-    .locator('#servers li', { hasText: 'Asterisk does not answer' })
-    .getByRole('link', { name: 'Page of gamma' })
-  expect(await link.getAttribute('href')).toBe('https://gamma.example/')
-  await page.locator('#search').fill('Custom:door')
-  await page.getByLabel('Group by').selectOption('Server')
-  const servers = page.locator('#field h3')
-  await servers.filter({ hasText: 'gamma' }).first().waitFor()
-  gamma.signal('SIGKILL')
-  await page.getByRole('alert').filter({ hasText: '1 server is unreachable' }).waitFor()
-  await page.getByRole('img', { name: '2 servers alive, 1 dead' }).waitFor()
-  // Its lamps are grey, and a click on the server lists them.
-  await page.locator('#servers').getByRole('button', { name: 'gamma', exact: true }).click()
-  await page.locator(`${lamp('PJSIP/gamma')}.past`, { hasText: 'Last known at' }).waitFor()
-  await expect.poll(() => page.locator('.lamp').count()).toBe(1)
-  await page.getByRole('button', { name: 'Forget gamma' }).click()
-  await page.getByRole('dialog').getByRole('button', { name: 'Forget gamma' }).click()
-  await page.locator(lamp('PJSIP/gamma')).waitFor({ state: 'detached' })
-  await page
-    .getByRole('alert')
-    .filter({ hasText: '1 server is unreachable' })
-    .waitFor({ state: 'detached' })
-  await page.locator('#search').fill('Custom:door')
-  // The first server reports the same lamp.
-  await expect.poll(() => servers.filter({ hasText: 'gamma' }).count(), { timeout: 10_000 }).toBe(0)
 
-  const { port } = new URL(alpha.url)
-  await alpha.server.useHttp(undefined)
-  await page.getByRole('alert').filter({ hasText: 'Connection lost' }).waitFor()
-  await alpha.server.useHttp({ host: '127.0.0.1', port: Number(port) })
-  await page.locator('#connection', { hasText: 'Live' }).waitFor()
-  await page.close()
-})
-
-test('the command for the screenshot shows three daemons, each connected with both others', async () => {
-  const path = join(alpha.directory, 'screenshot.png')
-  const { stdout } = await promisify(execFile)('npm', ['run', 'screenshot', path], { cwd: root })
-  expect(stdout).toContain('3 servers alive, 0 dead, 3 connections')
-  expect(readFileSync(path).subarray(1, 4).toString()).toBe('PNG')
-})
-
-test('the page works behind a proxy that serves it under a path', async () => {
-  const proxy = createServer((incoming, answer) => {
-    const { method, headers, url = '' } = incoming
-    // What Apache does by default.
-    const forwarded = {
-      ...headers,
-      host: new URL(alpha.url).host,
-      'x-forwarded-host': headers.host,
-    }
-    const outgoing = request(
-      alpha.url + url.replace('/phones/', '/'),
-      { method, headers: forwarded },
-      (response) => {
-        answer.writeHead(response.statusCode!, response.headers)
-        response.pipe(answer)
-      },
-    )
-    outgoing.on('error', () => answer.destroy())
-    incoming.pipe(outgoing)
-  }).listen(0, '127.0.0.1')
-  await once(proxy, 'listening')
-  const page = await open(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}/phones/`)
-  await page.getByLabel('Device', { exact: true }).fill('proxy')
-  await page.getByRole('button', { name: 'Set', exact: true }).click()
-  await page.locator(`${lamp('Custom:proxy')}[data-state=INUSE]`).waitFor()
-  await page.close()
-  proxy.close()
-  proxy.closeAllConnections()
-})
-
-test('people log in with the dialog of the browser, once, and again after the token was changed', async (t) => {
-  if (!has('Xvfb', 'xdotool')) return t.skip()
-  const screen = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp'], {
-    stdio: ['ignore', 'pipe', 'ignore'],
-  })
-  t.onTestFinished(() => void screen.kill())
-  const [number] = (await once(screen.stdout, 'data')) as [Buffer]
-  const env = { ...process.env, DISPLAY: `:${number.toString().trim()}` }
-  const visible = await chromium.launch({
-    executablePath: '/usr/bin/chromium',
-    headless: false,
-    args: ['--no-sandbox', '--disable-gpu'],
-    env,
-  })
-  const page = await visible.newPage()
-  const tokenFile = join(alpha.directory, 'token')
-  const useToken = async (token: string): Promise<void> => {
-    writeFileSync(tokenFile, token, { mode: 0o600 })
-    await alpha.server.useHttp({
-      host: '127.0.0.1',
-      port: Number(new URL(alpha.url).port),
-      tokenFile,
+  test('updates the expiry time of an unchanged value', async (t) => {
+    let expiresAt = Date.UTC(2031, 11, 24, 18)
+    await beta.node.set('shared_db', 'visitor/1', 'lobby')
+    const explanation = beta.node.explain('device_state', 'Custom:door')
+    vi.spyOn(beta.node, 'list').mockImplementation(() => [
+      { key: 'visitor/1', value: 'lobby', expiresAt },
+    ])
+    vi.spyOn(beta.node, 'explain').mockReturnValue({
+      ...explanation,
+      entries: explanation.entries.map((entry) => ({ ...entry, expiresAt })),
     })
-  }
-  // It reports the answer 401 while the browser shows the dialog.
-  const askForPage = (): Promise<unknown> => page.goto(alpha.url).catch(() => {})
-  /**
-   * Types into the dialog. One that is still opening misses the first keys and leaves its cursor
-   * anywhere, so the next attempt needs a new one.
-   */
-  const logIn = (token: string): Promise<void> =>
-    expect
-      .poll(async () => {
-        await page.waitForTimeout(1000)
-        execFileSync('xdotool', ['type', `anyone\t${token}\n`], { env })
-        const live = page.locator('#connection', { hasText: 'Live' }).waitFor({ timeout: 5000 })
-        return live.then(() => 'Live', askForPage)
-      })
-      .toBe('Live')
-  await useToken('the-first-token-is-secret')
-  await askForPage()
-  await logIn('the-first-token-is-secret')
-  // The first comparison of the servers is the last request of a page that loads.
-  await page.locator('#agreement[data-tone]').waitFor()
+    t.onTestFinished(() => void vi.restoreAllMocks())
+    const page = await open(beta.url, { locale: 'en-US', timezoneId: 'UTC' })
+    await page
+      .locator('#values li', { hasText: 'visitor/1 lobby beta · expires Dec 24 18:00:00' })
+      .waitFor()
+    expiresAt += 60_000
+    await page.locator('#values li', { hasText: 'expires Dec 24 18:01:00' }).waitFor()
+    await page.locator(lamp('Custom:door')).click()
+    await page.getByRole('dialog').getByText('expires Dec 24 18:00:00').waitFor()
+    await beta.node.unset('shared_db', 'visitor/1')
+    await page.close()
+  })
 
-  await useToken('the-other-token-is-secret')
-  // The browser shows its dialog where `Basic` is offered. Just after a login it can still be
-  // fetching the icon.
-  const challenges: (string | undefined)[] = []
-  page.on('response', (response) => {
-    if (response.status() === 401 && response.url().includes('/api/')) {
-      challenges.push(response.headers()['www-authenticate'])
+  test('is accessible on a phone, with a screen reader and in dark mode', async () => {
+    for (const options of [
+      {},
+      { colorScheme: 'dark', viewport: { width: 390, height: 844 } },
+    ] as const) {
+      const page = await open(alpha.url, options)
+      await page.locator(lamp('Custom:door')).waitFor()
+      expect(await page.evaluate('document.documentElement.scrollWidth - innerWidth')).toBe(0)
+      await page.evaluate(axe.source)
+      const { violations } = (await page.evaluate('axe.run()')) as {
+        violations: { id: string; nodes: { html: string }[] }[]
+      }
+      expect(violations.map(({ id, nodes }) => `${id}: ${nodes[0]?.html}`)).toEqual([])
+      await page.close()
     }
   })
-  const again = page.getByRole('button', { name: 'Log in again' })
-  await again.waitFor()
-  await page.waitForTimeout(3000)
-  // The page asks two questions at once, and then no more.
-  expect(challenges.join(' ')).toMatch(/^Bearer( Bearer)?$/)
-  const [challenge] = await Promise.all([
-    page.waitForResponse(`${alpha.url}/`),
-    again.click({ noWaitAfter: true }),
-  ])
-  expect(challenge.headers()['www-authenticate']).toMatch(/^Basic /)
-  await logIn('the-other-token-is-secret')
 
-  const address = alpha.url.replace('//', '//anyone:the-other-token-is-secret@')
-  const named = await open(address)
-  await named.locator('#connection', { hasText: 'Live' }).waitFor()
-  await named.close()
-  await visible.close()
-  await alpha.server.useHttp({ host: '127.0.0.1', port: Number(new URL(alpha.url).port) })
+  test('stays live in ten tabs of one browser', async () => {
+    const context = await browser.newContext()
+    const tabs: Page[] = []
+    for (let number = 0; number < 10; number += 1) {
+      tabs.push(await visit(await context.newPage(), alpha.url))
+    }
+    for (const state of ['ONHOLD', 'BUSY'] as const) {
+      await beta.node.set('device_state', 'Custom:tabs', state)
+      await Promise.all(
+        tabs.map((tab) => tab.locator(`${lamp('Custom:tabs')}[data-state=${state}]`).waitFor()),
+      )
+    }
+    await beta.node.unset('device_state', 'Custom:tabs')
+    await context.close()
+  })
+
+  test('finds one of 20,000 devices by search, by state and by keyboard', async () => {
+    for (let number = 0; number < deviceCount; number += 1) {
+      void beta.node.set(
+        'device_state',
+        `PJSIP/${10_000 + number}`,
+        number % 100 === 0 ? 'BUSY' : 'NOT_INUSE',
+      )
+    }
+    const page = await open(alpha.url)
+    await page.locator('#total', { hasText: (deviceCount + 1).toLocaleString('en') }).waitFor()
+    await page.getByRole('button', { name: /^Busy 200$/ }).click()
+    await page.keyboard.press('/')
+    await page.keyboard.type('2990')
+    await expect.poll(() => page.locator('.lamp').count()).toBe(1)
+    await page.getByRole('button', { name: /^Busy/ }).click()
+    await page.locator('#search').fill('beta PJSIP/*00 busy')
+    await page.locator(lamp('PJSIP/10000')).waitFor()
+    await page.locator(lamp('PJSIP/10001')).waitFor({ state: 'detached' })
+    await page.locator('#search').fill('')
+    await page.getByRole('listbox').focus()
+    await page.keyboard.press('End')
+    await page.keyboard.press('End')
+    await page.keyboard.press('ArrowLeft')
+    await page.keyboard.press('Enter')
+    await page.getByRole('dialog').getByText('PJSIP/29998').waitFor()
+    await page.keyboard.press('Escape')
+    await page.getByRole('dialog').waitFor({ state: 'detached' })
+    expect(await page.locator('#active-lamp').getAttribute('aria-posinset')).toBe(
+      String(deviceCount),
+    )
+    await page.close()
+  })
+
+  test('announces a silent Asterisk, a dead server and a lost connection', async (t) => {
+    const gamma = await Server.start(t, {
+      name: 'gamma',
+      cluster: 'control-test',
+      peers: alpha.node.addresses(),
+    })
+    await gamma.run(async ({ node }) => {
+      await node.set('device_state', 'PJSIP/gamma', 'INUSE')
+      await node.set('device_state', 'Custom:door', 'BUSY')
+      node.introduce(() => ({ page: 'https://gamma.example/', asterisk: 'silent' }))
+    })
+    const page = await open(alpha.url)
+    problems.push('Asterisk does not answer')
+    await page.getByRole('alert').filter({ hasText: 'Asterisk does not answer' }).waitFor()
+    await page.locator('#servers [data-status=alive]', { hasText: 'gamma' }).first().waitFor()
+    const link = page
+      .locator('#servers li', { hasText: 'Asterisk does not answer' })
+      .getByRole('link', { name: 'Page of gamma' })
+    expect(await link.getAttribute('href')).toBe('https://gamma.example/')
+    await page.locator('#search').fill('Custom:door')
+    await page.getByLabel('Group by').selectOption('Server')
+    const servers = page.locator('#field h3')
+    await servers.filter({ hasText: 'gamma' }).first().waitFor()
+    gamma.signal('SIGKILL')
+    await page.getByRole('alert').filter({ hasText: '1 server is unreachable' }).waitFor()
+    await page.getByRole('img', { name: '2 servers alive, 1 dead' }).waitFor()
+    // Its lamps are grey, and a click on the server lists them.
+    await page.locator('#servers').getByRole('button', { name: 'gamma', exact: true }).click()
+    await page.locator(`${lamp('PJSIP/gamma')}.past`, { hasText: 'Last known at' }).waitFor()
+    await expect.poll(() => page.locator('.lamp').count()).toBe(1)
+    await page.getByRole('button', { name: 'Forget gamma' }).click()
+    await page.getByRole('dialog').getByRole('button', { name: 'Forget gamma' }).click()
+    await page.locator(lamp('PJSIP/gamma')).waitFor({ state: 'detached' })
+    await page
+      .getByRole('alert')
+      .filter({ hasText: '1 server is unreachable' })
+      .waitFor({ state: 'detached' })
+    await page.locator('#search').fill('Custom:door')
+    // The first server reports the same lamp.
+    await expect
+      .poll(() => servers.filter({ hasText: 'gamma' }).count(), { timeout: 10_000 })
+      .toBe(0)
+
+    const { port } = new URL(alpha.url)
+    await alpha.server.useHttp(undefined)
+    await page.getByRole('alert').filter({ hasText: 'Connection lost' }).waitFor()
+    await alpha.server.useHttp({ host: '127.0.0.1', port: Number(port) })
+    await page.locator('#connection', { hasText: 'Live' }).waitFor()
+    await page.close()
+  })
+
+  test('shows three connected daemons in the screenshot', async () => {
+    const path = join(alpha.directory, 'screenshot.png')
+    const { stdout } = await promisify(execFile)('npm', ['run', 'screenshot', path], { cwd: root })
+    expect(stdout).toContain('3 servers alive, 0 dead, 3 connections')
+    expect(readFileSync(path).subarray(1, 4).toString()).toBe('PNG')
+  })
+
+  test('works under a path behind a proxy', async () => {
+    const proxy = createServer((incoming, answer) => {
+      const { method, headers, url = '' } = incoming
+      // What Apache does by default.
+      const forwarded = {
+        ...headers,
+        host: new URL(alpha.url).host,
+        'x-forwarded-host': headers.host,
+      }
+      const outgoing = request(
+        alpha.url + url.replace('/phones/', '/'),
+        { method, headers: forwarded },
+        (response) => {
+          answer.writeHead(response.statusCode!, response.headers)
+          response.pipe(answer)
+        },
+      )
+      outgoing.on('error', () => answer.destroy())
+      incoming.pipe(outgoing)
+    }).listen(0, '127.0.0.1')
+    await once(proxy, 'listening')
+    const page = await open(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}/phones/`)
+    await page.getByLabel('Device', { exact: true }).fill('proxy')
+    await page.getByRole('button', { name: 'Set', exact: true }).click()
+    await page.locator(`${lamp('Custom:proxy')}[data-state=INUSE]`).waitFor()
+    await page.close()
+    proxy.close()
+    proxy.closeAllConnections()
+  })
+
+  test('asks for the token once, and again after it has changed', async (t) => {
+    if (!has('Xvfb', 'xdotool')) return t.skip()
+    const screen = spawn('Xvfb', ['-displayfd', '1', '-nolisten', 'tcp'], {
+      stdio: ['ignore', 'pipe', 'ignore'],
+    })
+    t.onTestFinished(() => void screen.kill())
+    const [number] = (await once(screen.stdout, 'data')) as [Buffer]
+    const env = { ...process.env, DISPLAY: `:${number.toString().trim()}` }
+    const visible = await chromium.launch({
+      executablePath: '/usr/bin/chromium',
+      headless: false,
+      args: ['--no-sandbox', '--disable-gpu'],
+      env,
+    })
+    const page = await visible.newPage()
+    const tokenFile = join(alpha.directory, 'token')
+    const useToken = async (token: string): Promise<void> => {
+      writeFileSync(tokenFile, token, { mode: 0o600 })
+      await alpha.server.useHttp({
+        host: '127.0.0.1',
+        port: Number(new URL(alpha.url).port),
+        tokenFile,
+      })
+    }
+    // It reports the answer 401 while the browser shows the dialog.
+    const askForPage = (): Promise<unknown> => page.goto(alpha.url).catch(() => {})
+    /**
+     * Types into the dialog. One that is still opening misses the first keys and leaves its cursor
+     * anywhere, so the next attempt needs a new one.
+     */
+    const logIn = (token: string): Promise<void> =>
+      expect
+        .poll(async () => {
+          await page.waitForTimeout(1000)
+          execFileSync('xdotool', ['type', `anyone\t${token}\n`], { env })
+          const live = page.locator('#connection', { hasText: 'Live' }).waitFor({ timeout: 5000 })
+          return live.then(() => 'Live', askForPage)
+        })
+        .toBe('Live')
+    await useToken('the-first-token-is-secret')
+    await askForPage()
+    await logIn('the-first-token-is-secret')
+    // The first comparison of the servers is the last request of a page that loads.
+    await page.locator('#agreement[data-tone]').waitFor()
+
+    await useToken('the-other-token-is-secret')
+    // The browser shows its dialog where `Basic` is offered. Just after a login it can still be
+    // fetching the icon.
+    const challenges: (string | undefined)[] = []
+    page.on('response', (response) => {
+      if (response.status() === 401 && response.url().includes('/api/')) {
+        challenges.push(response.headers()['www-authenticate'])
+      }
+    })
+    const again = page.getByRole('button', { name: 'Log in again' })
+    await again.waitFor()
+    await page.waitForTimeout(3000)
+    // The page asks two questions at once, and then no more.
+    expect(challenges.join(' ')).toMatch(/^Bearer( Bearer)?$/)
+    const [challenge] = await Promise.all([
+      page.waitForResponse(`${alpha.url}/`),
+      again.click({ noWaitAfter: true }),
+    ])
+    expect(challenge.headers()['www-authenticate']).toMatch(/^Basic /)
+    await logIn('the-other-token-is-secret')
+
+    const address = alpha.url.replace('//', '//anyone:the-other-token-is-secret@')
+    const named = await open(address)
+    await named.locator('#connection', { hasText: 'Live' }).waitFor()
+    await named.close()
+    await visible.close()
+    await alpha.server.useHttp({ host: '127.0.0.1', port: Number(new URL(alpha.url).port) })
+  })
 })

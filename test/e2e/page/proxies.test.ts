@@ -5,7 +5,7 @@ import { chmodSync, copyFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { chromium, type Browser } from 'playwright-core'
-import { afterAll, beforeAll, expect, onTestFinished, test as anyTest, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test as anyTest, vi } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { ServedNode } from '../../support/served-node.ts'
 import { freePort, has, makeDirectory } from '../../support/machine.ts'
@@ -136,62 +136,66 @@ const plainApache = [
   () => apache('ProxyPass /lamps/ http://127.0.0.1:8090/'),
 ] as const
 
-test.for([...documented, plainApache])('the page works behind %s', async ([name, start]) => {
-  const page = await browser.newPage({
-    ignoreHTTPSErrors: true,
-    httpCredentials: { username: 'anyone', password: token },
+describe('a reverse proxy', () => {
+  test.for([...documented, plainApache])('the page works behind %s', async ([name, start]) => {
+    const page = await browser.newPage({
+      ignoreHTTPSErrors: true,
+      httpCredentials: { username: 'anyone', password: token },
+    })
+    onTestFinished(() => page.close())
+    await page.goto(await start())
+
+    await page.getByLabel('Device', { exact: true }).fill(name)
+    await page.getByRole('button', { name: 'Set', exact: true }).click()
+    await page.locator(`.lamp[data-device="Custom:${name}"][data-state=INUSE]`).waitFor()
+
+    await page.locator('.lamp[data-device="PJSIP/100"]').click()
+    await expect
+      .poll(() => page.getByRole('dialog').innerText())
+      .toContain('Only one server reports it.')
   })
-  onTestFinished(() => page.close())
-  await page.goto(await start())
 
-  await page.getByLabel('Device', { exact: true }).fill(name)
-  await page.getByRole('button', { name: 'Set', exact: true }).click()
-  await page.locator(`.lamp[data-device="Custom:${name}"][data-state=INUSE]`).waitFor()
+  test.for([...documented, plainApache])('commands work behind %s', async ([, start]) => {
+    const url = await start()
+    expect(await lampfield(url, 'get', 'PJSIP/100')).toBe('INUSE\n')
 
-  await page.locator('.lamp[data-device="PJSIP/100"]').click()
-  await expect
-    .poll(() => page.getByRole('dialog').innerText())
-    .toContain('Only one server reports it.')
-})
+    await pbx.client.deleteValues('book')
+    await lampfield(url, 'db', 'import', file('book.csv'))
+    expect(await pbx.client.values('book')).toHaveLength(2000)
+  })
 
-test.for([...documented, plainApache])('commands work behind %s', async ([, start]) => {
-  const url = await start()
-  expect(await lampfield(url, 'get', 'PJSIP/100')).toBe('INUSE\n')
+  test.for(documented)('%s passes on keys that look like parts of a URL', async ([, start]) => {
+    const url = await start()
 
-  await pbx.client.deleteValues('book')
-  await lampfield(url, 'db', 'import', file('book.csv'))
-  expect(await pbx.client.values('book')).toHaveLength(2000)
-})
+    for (const device of ['Local/1@a/../b', 'Local//50% ?#ä']) {
+      await lampfield(url, 'set', device, 'BUSY')
+      expect(pbx.node.get('device_state', device), device).toBe('BUSY')
+      await pbx.node.unset('device_state', device)
+    }
+  })
 
-test.for(documented)('%s passes on keys that look like parts of a URL', async ([, start]) => {
-  const url = await start()
+  test.for(documented)('a command says that %s cannot reach its node', async ([, start]) => {
+    const url = await start()
+    await pbx.server.useHttp(undefined)
+    onTestFinished(serveHttp)
 
-  for (const device of ['Local/1@a/../b', 'Local//50% ?#ä']) {
-    await lampfield(url, 'set', device, 'BUSY')
-    expect(pbx.node.get('device_state', device), device).toBe('BUSY')
-    await pbx.node.unset('device_state', device)
-  }
-})
+    expect(await lampfield(url, 'members')).toMatch(
+      /proxy .* gets no answer from its node \(HTTP 50/,
+    )
+  })
 
-test.for(documented)('a command says that %s cannot reach its node', async ([, start]) => {
-  const url = await start()
-  await pbx.server.useHttp(undefined)
-  onTestFinished(serveHttp)
+  test('an import that is too large for nginx is refused with the setting to raise', async () => {
+    const url = await nginx(nginxExample.replace(/client_max_body_size.*/, ''))
 
-  expect(await lampfield(url, 'members')).toMatch(/proxy .* gets no answer from its node \(HTTP 50/)
-})
+    expect(await lampfield(url, 'db', 'import', file('book.csv'))).toContain('client_max_body_size')
+  })
 
-test('an import that is too large for nginx names the setting', async () => {
-  const url = await nginx(nginxExample.replace(/client_max_body_size.*/, ''))
+  test('Apache redirects to the page if the trailing slash is missing', async () => {
+    const url = await apache(apacheExample)
+    const page = await browser.newPage({ ignoreHTTPSErrors: true })
+    onTestFinished(() => page.close())
 
-  expect(await lampfield(url, 'db', 'import', file('book.csv'))).toContain('client_max_body_size')
-})
-
-test('Apache leads to the page without the last slash', async () => {
-  const url = await apache(apacheExample)
-  const page = await browser.newPage({ ignoreHTTPSErrors: true })
-  onTestFinished(() => page.close())
-
-  const response = await page.request.get(url.slice(0, -1))
-  expect(response.url()).toBe(url)
+    const response = await page.request.get(url.slice(0, -1))
+    expect(response.url()).toBe(url)
+  })
 })

@@ -5,7 +5,7 @@
 import { execFile, spawn } from 'node:child_process'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { freePort, makeDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
@@ -44,25 +44,6 @@ async function commandsOf(program: string, words: readonly string[] = []): Promi
   }
   return names
 }
-
-test('each command and flag is kept', async () => {
-  expectKept(await Promise.all(programs.map((program) => commandsOf(program))), 60)
-})
-
-test('each setting is kept', async () => {
-  const settingsOf = (sample: string): string[] =>
-    sample
-      .split(/^;? ?(?=\[\w+\]$)/m)
-      .flatMap((section) =>
-        found(section, /^;? ?(\w+) =/gm).map((name) => `${section.split('\n')[0]} ${name}`),
-      )
-  expectKept(
-    await Promise.all(
-      programs.map(async (program) => settingsOf(await output(program, 'config', 'sample'))),
-    ),
-    25,
-  )
-})
 
 /**
  * The routes with their parameters, the fields of their answers, and the metrics of a running node.
@@ -107,30 +88,51 @@ async function servedBy(program: string, t: TestContext): Promise<string[]> {
   ]
 }
 
-test('each route, parameter, field and metric is kept', async (t) => {
-  expectKept(await Promise.all(programs.map((program) => servedBy(program, t))), 200)
-})
+describe('the public interface of earlier releases', () => {
+  test('keeps each command and flag', async () => {
+    expectKept(await Promise.all(programs.map((program) => commandsOf(program))), 60)
+  })
 
-test('each export of the library is kept, with its methods', async () => {
-  const exportsOf = async (source: string): Promise<string[]> => {
-    const exported = {
-      ...(await import(join(source, 'index.ts'))),
-      ...(await import(join(source, 'testing.ts'))),
+  test('keeps each setting', async () => {
+    const settingsOf = (sample: string): string[] =>
+      sample
+        .split(/^;? ?(?=\[\w+\]$)/m)
+        .flatMap((section) =>
+          found(section, /^;? ?(\w+) =/gm).map((name) => `${section.split('\n')[0]} ${name}`),
+        )
+    expectKept(
+      await Promise.all(
+        programs.map(async (program) => settingsOf(await output(program, 'config', 'sample'))),
+      ),
+      25,
+    )
+  })
+
+  test('keeps each route, parameter, field and metric', async (t) => {
+    expectKept(await Promise.all(programs.map((program) => servedBy(program, t))), 200)
+  })
+
+  test('keeps each export of the library, with its methods', async () => {
+    const exportsOf = async (source: string): Promise<string[]> => {
+      const exported = {
+        ...(await import(join(source, 'index.ts'))),
+        ...(await import(join(source, 'testing.ts'))),
+      }
+      const cluster = new exported.VirtualCluster({ seed: 1 })
+      const classes = {
+        ...exported,
+        VirtualLan: cluster.hub.constructor,
+        VirtualServer: (await cluster.add(1))[0].constructor,
+      }
+      return Object.entries<any>(classes).flatMap(([name, value]) => [
+        name,
+        ...Object.getOwnPropertyNames(value.prototype ?? {}).map((member) => `${name}.${member}`),
+      ])
     }
-    const cluster = new exported.VirtualCluster({ seed: 1 })
-    const classes = {
-      ...exported,
-      VirtualLan: cluster.hub.constructor,
-      VirtualServer: (await cluster.add(1))[0].constructor,
-    }
-    return Object.entries<any>(classes).flatMap(([name, value]) => [
-      name,
-      ...Object.getOwnPropertyNames(value.prototype ?? {}).map((member) => `${name}.${member}`),
-    ])
-  }
-  const sources = [
-    join(import.meta.dirname, '../../../src'),
-    ...releases.map((program) => join(dirname(program), '../../src')),
-  ]
-  expectKept(await Promise.all(sources.map(exportsOf)), 70)
+    const sources = [
+      join(import.meta.dirname, '../../../src'),
+      ...releases.map((program) => join(dirname(program), '../../src')),
+    ]
+    expectKept(await Promise.all(sources.map(exportsOf)), 70)
+  })
 })

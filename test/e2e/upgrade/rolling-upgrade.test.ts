@@ -7,7 +7,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 
 import { setTimeout } from 'node:timers/promises'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { version } from '../../../src/cluster/version.ts'
 import { ControlClient } from '../../../src/control/client/client.ts'
 import type { DeviceState } from '../../../src/index.ts'
@@ -75,56 +75,6 @@ class Host {
   }
 }
 
-test.for([
-  ['the release 0.2 joins a server of today', release02, today],
-  ['a server of today joins the release 0.2', today, release02],
-  ['the release 0.3 joins a server of today', release03, today],
-  ['a server of today joins the release 0.3', today, release03],
-  ['the release 0.4 joins a server of today', release04, today],
-  ['a server of today joins the release 0.4', today, release04],
-  ['the release 0.5 joins a server of today', release05, today],
-  ['a server of today joins the release 0.5', today, release05],
-  ['the release 0.6 joins a server of today', release06, today],
-  ['a server of today joins the release 0.6', today, release06],
-] as const)(
-  '%s: each has the states of the other, and sees its death',
-  { timeout: 120_000 },
-  async ([, joining, waiting], t) => {
-    const { hosts } = new Lan(t, 2)
-    const key = join(directory, `${hosts[0]}.key`)
-    await cli(['keygen', key])
-    const [a, b] = hosts.map((host) => new Host(t, host, ['--key-file', key])) as [Host, Host]
-    await a.start(waiting)
-    // It asks for what was set before it came.
-    for (let number = 0; number < 50; number += 1) {
-      await a.client.setDeviceState(`PJSIP/${number}`, 'INUSE')
-    }
-    await a.client.setMailbox('100@default', { newMessages: 1, oldMessages: 0 })
-    await b.start(joining)
-    await b.shows('PJSIP/0', 'INUSE')
-    await b.shows('PJSIP/49', 'INUSE')
-    await until(async () => (await b.client.mailbox('100@default'))?.new_messages === 1)
-    await b.client.setDeviceState('PJSIP/0', 'RINGING')
-    await a.shows('PJSIP/0', 'RINGINUSE')
-    for (const { client } of [a, b]) {
-      expect(await client.check()).toMatchObject({
-        agreed: true,
-        members: [{ verdict: 'agrees' }],
-        alarms: [],
-      })
-      const { members } = await client.roundTrips(3)
-      expect(members.map(({ changeMs }) => changeMs.length)).toEqual([3])
-    }
-
-    await a.stop('SIGKILL')
-    await b.shows('PJSIP/49', 'INVALID')
-    await a.start(waiting)
-    await a.shows('PJSIP/0', 'RINGING')
-    await b.stop('SIGKILL')
-    await a.shows('PJSIP/0', 'INVALID')
-  },
-)
-
 /** How long the lamps of some hosts differed at a stretch from what their programs had set. */
 class Comparison {
   /** What is true now. A host can show the state before until the change has arrived. */
@@ -182,160 +132,215 @@ class Comparison {
   }
 }
 
-test.for([
-  ['0.2', release02],
-  ['0.3', release03],
-  ['0.4', release04],
-  ['0.5', release05],
-  ['0.6', release06],
-] as const)(
-  'three servers of %s are upgraded one after the other while states change, and no lamp is wrong for longer',
-  async ([, release], t) => {
-    const lan = new Lan(t, 3)
-    // Servers of release 0.2 find each other only by a default route.
-    for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
-    const hosts = lan.hosts.map((host) => new Host(t, host))
-    const hasOthers = async ({ client }: Host): Promise<boolean> =>
-      (await client.members()).filter(({ status, complete }) => status === 'alive' && complete)
-        .length === 2
-    await Promise.all(hosts.map((host) => host.start(release)))
-    for (const host of hosts) await until(() => hasOthers(host))
-    const comparison = new Comparison(hosts)
-    let isOver = false
-    // One program on each host changes a lamp. While the node is being replaced, it tries again.
-    const programs = hosts.map(async (host, index) => {
-      for (let turn = 0; !isOver; turn += 1) {
-        await comparison.set(host, `Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
-        await setTimeout(300)
+describe('a cluster of mixed releases', () => {
+  test.for([
+    ['the release 0.2 joins a server of today', release02, today],
+    ['a server of today joins the release 0.2', today, release02],
+    ['the release 0.3 joins a server of today', release03, today],
+    ['a server of today joins the release 0.3', today, release03],
+    ['the release 0.4 joins a server of today', release04, today],
+    ['a server of today joins the release 0.4', today, release04],
+    ['the release 0.5 joins a server of today', release05, today],
+    ['a server of today joins the release 0.5', today, release05],
+    ['the release 0.6 joins a server of today', release06, today],
+    ['a server of today joins the release 0.6', today, release06],
+  ] as const)(
+    'exchanges states and detects failures: %s',
+    { timeout: 120_000 },
+    async ([, joining, waiting], t) => {
+      const { hosts } = new Lan(t, 2)
+      const key = join(directory, `${hosts[0]}.key`)
+      await cli(['keygen', key])
+      const [a, b] = hosts.map((host) => new Host(t, host, ['--key-file', key])) as [Host, Host]
+      await a.start(waiting)
+      // It asks for what was set before it came.
+      for (let number = 0; number < 50; number += 1) {
+        await a.client.setDeviceState(`PJSIP/${number}`, 'INUSE')
       }
-    })
-    await until(() => comparison.lamps.size === 3)
-    let restartMs = 0
-    for (const host of hosts) {
-      await setTimeout(2000)
-      const startedAt = performance.now()
-      // systemd sends it for a restart.
-      await host.stop('SIGUSR2')
-      await host.start(today)
-      await until(() => hasOthers(host))
-      restartMs = Math.max(restartMs, performance.now() - startedAt)
-    }
-    await setTimeout(2000)
-    isOver = true
-    await Promise.all(programs)
-    await comparison.end()
-    process.stderr.write(
-      `a restart took up to ${Math.round(restartMs)} ms, and a lamp was wrong for up to ${Math.round(comparison.longestMs)} ms\n`,
-    )
-    expect(comparison.longestMs).toBeLessThan(restartMs)
-    for (const { client } of hosts) {
-      expect(await client.check()).toMatchObject({ agreed: true, members: [{}, {}] })
-      expect((await client.members()).map((member) => member.version)).toEqual([
-        version,
-        version,
-        version,
-      ])
-    }
-  },
-)
-
-test.for(['0348c29', 'c085828'])(
-  'a node of %s is not disturbed by shared texts, and passes them on',
-  async (revision, t) => {
-    const lan = new Lan(t, 3)
-    const [first, second, between] = lan.hosts as [string, string, string]
-    lan.separate([first, second])
-    const [a, b] = [first, second].map(
-      (host) => new Host(t, host, ['--peer', '10.77.0.3:4001']),
-    ) as [Host, Host]
-    const old = new Host(t, between, ['--listen', '10.77.0.3:4001'])
-    await old.start(await bundleRevision(revision))
-    await Promise.all([a.start(today), b.start(today)])
-    await a.client.putValue('desk/104', '5001')
-    await a.client.setDeviceState('Custom:job', 'INUSE', 600_000)
-    await until(async () => (await b.client.value('desk/104'))?.value === '5001')
-    await b.client.deleteValue('desk/104')
-    await until(async () => (await a.client.value('desk/104')) === undefined)
-    await old.shows('Custom:job', 'INUSE')
-    // An earlier release passes on values in a sync, but signs of life only by gossip, so they can
-    // arrive a heartbeat later.
-    for (const { client } of [a, b]) {
-      await until(
-        async () =>
-          (await client.members()).filter(({ status }) => status === 'alive').length === 2,
-      )
-    }
-    expect(await old.client.check()).toMatchObject({
-      agreed: true,
-      members: [{ verdict: 'agrees' }, { verdict: 'agrees' }],
-      alarms: [],
-    })
-  },
-)
-
-test.for([
-  ['0.4', release04],
-  ['0.5', release05],
-  ['0.6', release06],
-] as const)(
-  'the release %s and a server of today share texts, their deletion and their expiry, and keep them over the upgrade',
-  async ([, release], t) => {
-    const [old, upgraded] = new Lan(t, 2).hosts.map((host) => new Host(t, host)) as [Host, Host]
-    const bothShow = async (...keys: readonly string[]): Promise<void> => {
-      for (const { client } of [old, upgraded]) {
-        await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)
-        await expect
-          .poll(() => client.check())
-          .toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
+      await a.client.setMailbox('100@default', { newMessages: 1, oldMessages: 0 })
+      await b.start(joining)
+      await b.shows('PJSIP/0', 'INUSE')
+      await b.shows('PJSIP/49', 'INUSE')
+      await until(async () => (await b.client.mailbox('100@default'))?.new_messages === 1)
+      await b.client.setDeviceState('PJSIP/0', 'RINGING')
+      await a.shows('PJSIP/0', 'RINGINUSE')
+      for (const { client } of [a, b]) {
+        expect(await client.check()).toMatchObject({
+          agreed: true,
+          members: [{ verdict: 'agrees' }],
+          alarms: [],
+        })
+        const { members } = await client.roundTrips(3)
+        expect(members.map(({ changeMs }) => changeMs.length)).toEqual([3])
       }
-    }
-    await Promise.all([old.start(release), upgraded.start(today)])
-    for (const key of ['old/1', 'old/2']) await old.client.putValue(key, 'x')
-    await upgraded.client.importValues(['new/1', 'new/2'].map((key) => ({ key, value: 'x' })))
-    await old.client.putValue('old/brief', 'x', 600_000)
-    await upgraded.client.putValue('new/brief', 'x', 600_000)
-    await bothShow('new/1', 'new/2', 'new/brief', 'old/1', 'old/2', 'old/brief')
-    await old.client.deleteValue('new/2')
-    await upgraded.client.deleteValue('old/2')
-    await old.client.putValue('old/brief', 'x', 500)
-    await upgraded.client.putValue('new/brief', 'x', 500)
-    await bothShow('new/1', 'old/1')
-    await old.stop('SIGUSR2')
-    await old.start(today)
-    await bothShow('new/1', 'old/1')
-  },
-)
 
-test.for(['0348c29', 'c085828', 'a9c76c5', '999e915', 'aa0db69'])(
-  'a node of %s keeps no key that was withdrawn in a burst',
-  async (revision) => {
-    const earlier = (await import(
-      await bundleRevision(revision, 'index')
-    )) as typeof import('../../../src/index.ts')
-    for (let seed = 1; seed <= 10; seed += 1) {
-      const cluster = new VirtualCluster({ seed })
-      const [{ node: writer } = expect.unreachable()] = await cluster.add(1)
-      const network = new VirtualNetwork(cluster.hub, 'earlier')
-      const clock = network.clock({ clockOffsetMs: 0, workMs: 0 })
-      const reader = earlier.createNode({
-        name: 'earlier',
-        entityId: entityIdOf(2),
-        clock,
-        network: () => network,
-      })
-      await cluster.letRun(reader.start())
-      await cluster.pass(3000)
-      for (let burst = 0; burst < 25; burst += 1) {
-        for (let change = 0; change < 300; change += 1) {
-          const [device, chance] = [`PJSIP/${Math.floor(cluster.random() * 500)}`, cluster.random()]
-          if (chance < 0.2) void writer.unset('device_state', device)
-          else void writer.set('device_state', device, chance < 0.6 ? 'INUSE' : 'NOT_INUSE')
+      await a.stop('SIGKILL')
+      await b.shows('PJSIP/49', 'INVALID')
+      await a.start(waiting)
+      await a.shows('PJSIP/0', 'RINGING')
+      await b.stop('SIGKILL')
+      await a.shows('PJSIP/0', 'INVALID')
+    },
+  )
+
+  test.for([
+    ['0.2', release02],
+    ['0.3', release03],
+    ['0.4', release04],
+    ['0.5', release05],
+    ['0.6', release06],
+  ] as const)(
+    'keeps its states while three servers of %s are upgraded in turn',
+    async ([, release], t) => {
+      const lan = new Lan(t, 3)
+      // Servers of release 0.2 find each other only by a default route.
+      for (const host of lan.hosts) ip(`-n ${host} route add default dev eth0`)
+      const hosts = lan.hosts.map((host) => new Host(t, host))
+      const hasOthers = async ({ client }: Host): Promise<boolean> =>
+        (await client.members()).filter(({ status, complete }) => status === 'alive' && complete)
+          .length === 2
+      await Promise.all(hosts.map((host) => host.start(release)))
+      for (const host of hosts) await until(() => hasOthers(host))
+      const comparison = new Comparison(hosts)
+      let isOver = false
+      // One program on each host changes a lamp. While the node is being replaced, it tries again.
+      const programs = hosts.map(async (host, index) => {
+        for (let turn = 0; !isOver; turn += 1) {
+          await comparison.set(host, `Custom:lamp${index}`, turn % 2 === 0 ? 'INUSE' : 'NOT_INUSE')
+          await setTimeout(300)
         }
-        await cluster.pass(50)
-        expect(reader.list('device_state'), `seed ${seed}, burst ${burst}`).toEqual(
-          writer.list('device_state'),
+      })
+      await until(() => comparison.lamps.size === 3)
+      let restartMs = 0
+      for (const host of hosts) {
+        await setTimeout(2000)
+        const startedAt = performance.now()
+        // systemd sends it for a restart.
+        await host.stop('SIGUSR2')
+        await host.start(today)
+        await until(() => hasOthers(host))
+        restartMs = Math.max(restartMs, performance.now() - startedAt)
+      }
+      await setTimeout(2000)
+      isOver = true
+      await Promise.all(programs)
+      await comparison.end()
+      process.stderr.write(
+        `a restart took up to ${Math.round(restartMs)} ms, and a lamp was wrong for up to ${Math.round(comparison.longestMs)} ms\n`,
+      )
+      expect(comparison.longestMs).toBeLessThan(restartMs)
+      for (const { client } of hosts) {
+        expect(await client.check()).toMatchObject({ agreed: true, members: [{}, {}] })
+        expect((await client.members()).map((member) => member.version)).toEqual([
+          version,
+          version,
+          version,
+        ])
+      }
+    },
+  )
+
+  test.for(['0348c29', 'c085828'])(
+    'relays shared values through a node of %s',
+    async (revision, t) => {
+      const lan = new Lan(t, 3)
+      const [first, second, between] = lan.hosts as [string, string, string]
+      lan.separate([first, second])
+      const [a, b] = [first, second].map(
+        (host) => new Host(t, host, ['--peer', '10.77.0.3:4001']),
+      ) as [Host, Host]
+      const old = new Host(t, between, ['--listen', '10.77.0.3:4001'])
+      await old.start(await bundleRevision(revision))
+      await Promise.all([a.start(today), b.start(today)])
+      await a.client.putValue('desk/104', '5001')
+      await a.client.setDeviceState('Custom:job', 'INUSE', 600_000)
+      await until(async () => (await b.client.value('desk/104'))?.value === '5001')
+      await b.client.deleteValue('desk/104')
+      await until(async () => (await a.client.value('desk/104')) === undefined)
+      await old.shows('Custom:job', 'INUSE')
+      // An earlier release passes on values in a sync, but signs of life only by gossip, so they
+      // can arrive a heartbeat later.
+      for (const { client } of [a, b]) {
+        await until(
+          async () =>
+            (await client.members()).filter(({ status }) => status === 'alive').length === 2,
         )
       }
-    }
-  },
-)
+      expect(await old.client.check()).toMatchObject({
+        agreed: true,
+        members: [{ verdict: 'agrees' }, { verdict: 'agrees' }],
+        alarms: [],
+      })
+    },
+  )
+
+  test.for([
+    ['0.4', release04],
+    ['0.5', release05],
+    ['0.6', release06],
+  ] as const)(
+    'shares values, deletions and expiries with %s, across its upgrade',
+    async ([, release], t) => {
+      const [old, upgraded] = new Lan(t, 2).hosts.map((host) => new Host(t, host)) as [Host, Host]
+      const bothShow = async (...keys: readonly string[]): Promise<void> => {
+        for (const { client } of [old, upgraded]) {
+          await expect.poll(async () => (await client.values()).map(({ key }) => key)).toEqual(keys)
+          await expect
+            .poll(() => client.check())
+            .toMatchObject({ agreed: true, members: [{ verdict: 'agrees' }], alarms: [] })
+        }
+      }
+      await Promise.all([old.start(release), upgraded.start(today)])
+      for (const key of ['old/1', 'old/2']) await old.client.putValue(key, 'x')
+      await upgraded.client.importValues(['new/1', 'new/2'].map((key) => ({ key, value: 'x' })))
+      await old.client.putValue('old/brief', 'x', 600_000)
+      await upgraded.client.putValue('new/brief', 'x', 600_000)
+      await bothShow('new/1', 'new/2', 'new/brief', 'old/1', 'old/2', 'old/brief')
+      await old.client.deleteValue('new/2')
+      await upgraded.client.deleteValue('old/2')
+      await old.client.putValue('old/brief', 'x', 500)
+      await upgraded.client.putValue('new/brief', 'x', 500)
+      await bothShow('new/1', 'old/1')
+      await old.stop('SIGUSR2')
+      await old.start(today)
+      await bothShow('new/1', 'old/1')
+    },
+  )
+
+  test.for(['0348c29', 'c085828', 'a9c76c5', '999e915', 'aa0db69'])(
+    'leaves no key on a node of %s that was withdrawn in a burst',
+    async (revision) => {
+      const earlier = (await import(
+        await bundleRevision(revision, 'index')
+      )) as typeof import('../../../src/index.ts')
+      for (let seed = 1; seed <= 10; seed += 1) {
+        const cluster = new VirtualCluster({ seed })
+        const [{ node: writer } = expect.unreachable()] = await cluster.add(1)
+        const network = new VirtualNetwork(cluster.hub, 'earlier')
+        const clock = network.clock({ clockOffsetMs: 0, workMs: 0 })
+        const reader = earlier.createNode({
+          name: 'earlier',
+          entityId: entityIdOf(2),
+          clock,
+          network: () => network,
+        })
+        await cluster.letRun(reader.start())
+        await cluster.pass(3000)
+        for (let burst = 0; burst < 25; burst += 1) {
+          for (let change = 0; change < 300; change += 1) {
+            const [device, chance] = [
+              `PJSIP/${Math.floor(cluster.random() * 500)}`,
+              cluster.random(),
+            ]
+            if (chance < 0.2) void writer.unset('device_state', device)
+            else void writer.set('device_state', device, chance < 0.6 ? 'INUSE' : 'NOT_INUSE')
+          }
+          await cluster.pass(50)
+          expect(reader.list('device_state'), `seed ${seed}, burst ${burst}`).toEqual(
+            writer.list('device_state'),
+          )
+        }
+      }
+    },
+  )
+})

@@ -1,6 +1,6 @@
 import { chmodSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { newClusterKey } from '../../../src/cli/configuration/cluster-key.ts'
 import {
   readConfiguration,
@@ -25,41 +25,42 @@ function read(
 const faultsOf = (text: string): string[] =>
   read(text).faults.map(({ source, sentence }) => `${source.replace(conf, '')} ${sentence}`)
 
-test('a flag wins over the environment, the environment over the file, and the file over the default', () => {
-  const text = '[general]\ncluster = file\nname = file\nlog_level = warn'
-  const { settings, views, faults } = read(
-    text,
-    { cluster: 'flag' },
-    { LAMPFIELD_CLUSTER: 'variable', LAMPFIELD_NAME: 'variable' },
-  )
-  expect(faults).toEqual([])
-  expect(settings.general).toMatchObject({
-    cluster: 'flag',
-    name: 'variable',
-    logLevel: 'warn',
-    heartbeatMs: 1000,
+describe('the configuration', () => {
+  test('takes a flag over a variable over the file over the default', () => {
+    const text = '[general]\ncluster = file\nname = file\nlog_level = warn'
+    const { settings, views, faults } = read(
+      text,
+      { cluster: 'flag' },
+      { LAMPFIELD_CLUSTER: 'variable', LAMPFIELD_NAME: 'variable' },
+    )
+    expect(faults).toEqual([])
+    expect(settings.general).toMatchObject({
+      cluster: 'flag',
+      name: 'variable',
+      logLevel: 'warn',
+      heartbeatMs: 1000,
+    })
+    const sources = Object.fromEntries(views.map(({ name, source }) => [name, source]))
+    expect(sources).toMatchObject({
+      cluster: '--cluster',
+      name: 'LAMPFIELD_NAME',
+      log_level: `${conf}:4`,
+      heartbeat_ms: 'default',
+    })
   })
-  const sources = Object.fromEntries(views.map(({ name, source }) => [name, source]))
-  expect(sources).toMatchObject({
-    cluster: '--cluster',
-    name: 'LAMPFIELD_NAME',
-    log_level: `${conf}:4`,
-    heartbeat_ms: 'default',
+
+  test('has a sample with every default, except that it admits only known hosts', () => {
+    const active = sampleConf().replaceAll(/^;(?! )/gm, '')
+    const [sample, none] = [read(active), read('[general]\nadmit = known')]
+    expect(read('').settings.general.admit).toBe('everyone')
+    expect(read(sampleConf()).settings.general.admit).toBe('known')
+    expect(sample.faults).toEqual([])
+    expect(sample.settings).toEqual(none.settings)
+    expect(sample.views.filter(({ source }) => source === 'default')).toEqual([])
   })
-})
 
-test('the sample shows every setting at its default, and closes the server', () => {
-  const active = sampleConf().replaceAll(/^;(?! )/gm, '')
-  const [sample, none] = [read(active), read('[general]\nadmit = known')]
-  expect(read('').settings.general.admit).toBe('everyone')
-  expect(read(sampleConf()).settings.general.admit).toBe('known')
-  expect(sample.faults).toEqual([])
-  expect(sample.settings).toEqual(none.settings)
-  expect(sample.views.filter(({ source }) => source === 'default')).toEqual([])
-})
-
-test('each fault names its line, what is wrong and what would be right', () => {
-  const text = `[general]
+  test('reports each error with its line and remedy', () => {
+    const text = `[general]
 clustr = office
 heartbeat_ms = fast
 ;-- a block
@@ -73,119 +74,136 @@ hint = 100
 mode = bridge
 [hooks]
 on_change = /bin/no-such-program`
-  expect(faultsOf(text)).toEqual([
-    expect.stringMatching(/^:7 "cluster" is not a setting: write "name = value"/),
-    expect.stringMatching(/^:8 Lampfield does not read #include/),
-    expect.stringMatching(/^:2 clustr is unknown: use one of cluster, entity_id/),
-    expect.stringMatching(/^:12 \[asterik\] is unknown: use one of \[general\]/),
-    expect.stringMatching(/^:6 "nowhere" is not an address: write 10\.0\.0\.7:4001/),
-    ':3 "fast" is not a whole number from 100 to 60000',
-    expect.stringMatching(/^:10 "100" is not a hint such as 1234@default/),
-    expect.stringMatching(/^:14 \/bin\/no-such-program is not a program/),
-  ])
-  expect(faultsOf('[general]\nname = a\nname = b')).toEqual([
-    ':3 this is set a second time: keep one line',
-  ])
-  expect(faultsOf('[hints]\nhint = 100, PJSIP/a\nhint = 100@default, PJSIP/b')).toEqual([
-    ':2 100@default has two hints: write all its devices into one',
-  ])
-  expect(readConfiguration({ config: '/nowhere' }, {}).faults).toMatchObject([
-    { source: '/nowhere', sentence: expect.stringContaining('ENOENT') },
-  ])
-})
-
-test('the addresses of the node and of its Asterisk must fit together', () => {
-  const faults = (sipListen: string): string[] => faultsOf(`[asterisk]\nsip_listen = ${sipListen}`)
-  expect(faults('127.0.0.1:5060')).toEqual([
-    expect.stringMatching(/^:2 sip_listen and asterisk must differ/),
-  ])
-  expect(faults('0.0.0.0:5070')).toEqual([
-    expect.stringMatching(/^:2 Asterisk must know one address/),
-  ])
-  expect(faults('[::1]:5070')).toEqual([
-    expect.stringMatching(/^:2 sip_listen and asterisk must both be IPv4/),
-  ])
-})
-
-test('HTTP on an address that others can reach needs a token', () => {
-  expect(faultsOf('[general]\nhttp = 0.0.0.0:8090')).toEqual([
-    expect.stringMatching(/^:2 other machines can reach this address: set http_token_file/),
-  ])
-  expect(faultsOf('[general]\nhttp = 127.0.0.1:8090')).toEqual([])
-})
-
-test('an old ais.conf works as it is', () => {
-  const { settings, faults } = read(
-    `[mwi]\ntype = event_channel\npublish_event = mwi\nsubscribe_event = mwi\n[lamps]\ntype = event_channel\npublish_event = device_state`,
-  )
-  expect(faults).toEqual([])
-  expect(settings.general).toMatchObject({
-    publishEvent: ['mwi', 'device_state'],
-    subscribeEvent: ['mwi'],
-  })
-})
-
-test('an old res_corosync.conf works as it is', () => {
-  const { settings, faults } = read(
-    '[general]\npublish_event => device_state ; lamps\npublish_event = ping',
-  )
-  expect(faults).toEqual([])
-  expect(settings.general).toMatchObject({ publishEvent: ['device_state'], subscribeEvent: [] })
-})
-
-test('hints, patterns and paths are read as they are written', () => {
-  writeFileSync(join(directory, 'key'), newClusterKey() + newClusterKey(), { mode: 0o600 })
-  const { settings, faults } = read(
-    `[general]\nkey_file = key\n[hints]\nhint = 1234, PJSIP/a&Custom:b,CustomPresence:c\n[reducers]\nlatest = Custom:night*, Custom:x`,
-  )
-  expect(faults).toEqual([])
-  expect(settings.general.keyFile).toHaveLength(2)
-  expect(settings.hints.hint).toEqual([
-    ['1234@default', { devices: ['PJSIP/a', 'Custom:b'], presence: ['CustomPresence:c'] }],
-  ])
-  expect(settings.reducers.latest).toEqual(['Custom:night*', 'Custom:x'])
-})
-
-test('a cluster key that other users can read is refused', () => {
-  writeFileSync(join(directory, 'open'), newClusterKey())
-  chmodSync(join(directory, 'open'), 0o644)
-  expect(faultsOf('[general]\nkey_file = open')).toEqual([
-    expect.stringMatching(/^:2 other users can read the cluster key .*chmod 600/),
-  ])
-})
-
-test('a variable that is no setting is reported', () => {
-  expect(read('', {}, { LAMPFIELD_KEYFILE: 'x' }).warnings).toEqual([
-    { source: 'LAMPFIELD_KEYFILE', sentence: 'this is not a setting, and has no effect' },
-  ])
-})
-
-test('a key and a token that their group can read are accepted, as in a mounted secret', () => {
-  writeFileSync(join(directory, 'mounted'), 'ab'.repeat(32), { mode: 0o440 })
-  expect(faultsOf('[general]\nkey_file = mounted')).toEqual([])
-  expect(readTokenFile(join(directory, 'mounted'))).toBe('ab'.repeat(32))
-})
-
-test('a file far above what people write is refused by its name, and 100,000 hints are read', () => {
-  const huge = join(directory, 'huge')
-  writeFileSync(huge, '', { mode: 0o600 })
-  truncateSync(huge, 300e6)
-  for (const config of [huge, '/dev/zero']) {
-    expect(readConfiguration({ config }, {}).faults).toEqual([
-      { source: config, sentence: expect.stringContaining('more than 16 MB') },
+    expect(faultsOf(text)).toEqual([
+      expect.stringMatching(/^:7 "cluster" is not a setting: write "name = value"/),
+      expect.stringMatching(/^:8 Lampfield does not read #include/),
+      expect.stringMatching(/^:2 clustr is unknown: use one of cluster, entity_id/),
+      expect.stringMatching(/^:12 \[asterik\] is unknown: use one of \[general\]/),
+      expect.stringMatching(/^:6 "nowhere" is not an address: write 10\.0\.0\.7:4001/),
+      ':3 "fast" is not a whole number from 100 to 60000',
+      expect.stringMatching(/^:10 "100" is not a hint such as 1234@default/),
+      expect.stringMatching(/^:14 \/bin\/no-such-program is not a program/),
     ])
-  }
-  expect(faultsOf('[general]\nkey_file = huge')).toEqual([
-    expect.stringContaining(`${huge} cannot be read: it has more than 16 MB`),
-  ])
-  expect(() => readTokenFile(huge)).toThrow(`${huge} cannot be read: it has more than 16 MB`)
-  expect(faultsOf('x\n'.repeat(200_001))).toEqual([
-    expect.stringContaining('more than 200,000 lines'),
-  ])
-  expect(faultsOf('\x7fELF\x02\0\0\x1b[2J')).toEqual([expect.stringContaining('not a text file')])
-  const hints = Array.from(
-    { length: 100_000 },
-    (_, number) => `hint = ${number}@default, PJSIP/${number}&Custom:DND${number}`,
-  )
-  expect(read(`[hints]\n${hints.join('\n')}`).settings.hints.hint).toHaveLength(100_000)
+  })
+
+  test('refuses a setting that is given twice', () => {
+    expect(faultsOf('[general]\nname = a\nname = b')).toEqual([
+      ':3 this is set a second time: keep one line',
+    ])
+  })
+
+  test('refuses two hints for one extension', () => {
+    expect(faultsOf('[hints]\nhint = 100, PJSIP/a\nhint = 100@default, PJSIP/b')).toEqual([
+      ':2 100@default has two hints: write all its devices into one',
+    ])
+  })
+
+  test('reports a missing file', () => {
+    expect(readConfiguration({ config: '/nowhere' }, {}).faults).toMatchObject([
+      { source: '/nowhere', sentence: expect.stringContaining('ENOENT') },
+    ])
+  })
+
+  test('refuses a sip_listen that does not fit the address of Asterisk', () => {
+    const faults = (sipListen: string): string[] =>
+      faultsOf(`[asterisk]\nsip_listen = ${sipListen}`)
+    expect(faults('127.0.0.1:5060')).toEqual([
+      expect.stringMatching(/^:2 sip_listen and asterisk must differ/),
+    ])
+    expect(faults('0.0.0.0:5070')).toEqual([
+      expect.stringMatching(/^:2 Asterisk must know one address/),
+    ])
+    expect(faults('[::1]:5070')).toEqual([
+      expect.stringMatching(/^:2 sip_listen and asterisk must both be IPv4/),
+    ])
+  })
+
+  test('requires a token for HTTP beyond loopback', () => {
+    expect(faultsOf('[general]\nhttp = 0.0.0.0:8090')).toEqual([
+      expect.stringMatching(/^:2 other machines can reach this address: set http_token_file/),
+    ])
+    expect(faultsOf('[general]\nhttp = 127.0.0.1:8090')).toEqual([])
+  })
+
+  test('accepts an unchanged ais.conf', () => {
+    const { settings, faults } = read(
+      `[mwi]\ntype = event_channel\npublish_event = mwi\nsubscribe_event = mwi\n[lamps]\ntype = event_channel\npublish_event = device_state`,
+    )
+    expect(faults).toEqual([])
+    expect(settings.general).toMatchObject({
+      publishEvent: ['mwi', 'device_state'],
+      subscribeEvent: ['mwi'],
+    })
+  })
+
+  test('accepts an unchanged res_corosync.conf', () => {
+    const { settings, faults } = read(
+      '[general]\npublish_event => device_state ; lamps\npublish_event = ping',
+    )
+    expect(faults).toEqual([])
+    expect(settings.general).toMatchObject({ publishEvent: ['device_state'], subscribeEvent: [] })
+  })
+
+  test('reads hints, patterns and relative paths', () => {
+    writeFileSync(join(directory, 'key'), newClusterKey() + newClusterKey(), { mode: 0o600 })
+    const { settings, faults } = read(
+      `[general]\nkey_file = key\n[hints]\nhint = 1234, PJSIP/a&Custom:b,CustomPresence:c\n[reducers]\nlatest = Custom:night*, Custom:x`,
+    )
+    expect(faults).toEqual([])
+    expect(settings.general.keyFile).toHaveLength(2)
+    expect(settings.hints.hint).toEqual([
+      ['1234@default', { devices: ['PJSIP/a', 'Custom:b'], presence: ['CustomPresence:c'] }],
+    ])
+    expect(settings.reducers.latest).toEqual(['Custom:night*', 'Custom:x'])
+  })
+
+  test('refuses a world-readable cluster key', () => {
+    writeFileSync(join(directory, 'open'), newClusterKey())
+    chmodSync(join(directory, 'open'), 0o644)
+    expect(faultsOf('[general]\nkey_file = open')).toEqual([
+      expect.stringMatching(/^:2 other users can read the cluster key .*chmod 600/),
+    ])
+  })
+
+  test('warns of an unknown environment variable', () => {
+    expect(read('', {}, { LAMPFIELD_KEYFILE: 'x' }).warnings).toEqual([
+      { source: 'LAMPFIELD_KEYFILE', sentence: 'this is not a setting, and has no effect' },
+    ])
+  })
+
+  test('accepts a group-readable key and token, as in a mounted secret', () => {
+    writeFileSync(join(directory, 'mounted'), 'ab'.repeat(32), { mode: 0o440 })
+    expect(faultsOf('[general]\nkey_file = mounted')).toEqual([])
+    expect(readTokenFile(join(directory, 'mounted'))).toBe('ab'.repeat(32))
+  })
+
+  test('refuses an oversized file by its name', () => {
+    const huge = join(directory, 'huge')
+    writeFileSync(huge, '', { mode: 0o600 })
+    truncateSync(huge, 300e6)
+    for (const config of [huge, '/dev/zero']) {
+      expect(readConfiguration({ config }, {}).faults).toEqual([
+        { source: config, sentence: expect.stringContaining('more than 16 MB') },
+      ])
+    }
+    expect(faultsOf('[general]\nkey_file = huge')).toEqual([
+      expect.stringContaining(`${huge} cannot be read: it has more than 16 MB`),
+    ])
+    expect(() => readTokenFile(huge)).toThrow(`${huge} cannot be read: it has more than 16 MB`)
+    expect(faultsOf('x\n'.repeat(200_001))).toEqual([
+      expect.stringContaining('more than 200,000 lines'),
+    ])
+  })
+
+  test('refuses a binary file', () => {
+    expect(faultsOf('\x7fELF\x02\0\0\x1b[2J')).toEqual([expect.stringContaining('not a text file')])
+  })
+
+  test('reads 100,000 hints', () => {
+    const hints = Array.from(
+      { length: 100_000 },
+      (_, number) => `hint = ${number}@default, PJSIP/${number}&Custom:DND${number}`,
+    )
+    expect(read(`[hints]\n${hints.join('\n')}`).settings.hints.hint).toHaveLength(100_000)
+  })
 })

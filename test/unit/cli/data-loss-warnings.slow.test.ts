@@ -2,7 +2,7 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createNode } from '../../../src/index.ts'
 import { ControlClient } from '../../../src/control/client/client.ts'
 import { bundle } from '../../support/bundle.ts'
@@ -22,71 +22,81 @@ beforeAll(async () => {
 })
 afterAll(() => node.stop())
 
-test.runIf(has('root', 'mount'))(
-  'db export fails when the disk takes only a part of its output',
-  async (t) => {
-    await client.importValues(
-      Array.from({ length: 3000 }, (_, index) => ({ key: `book/${index}`, value: 'x'.repeat(20) })),
-    )
-    const disk = join(directory, 'disk')
-    mkdirSync(disk)
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32k', 'tmpfs', disk])
-    t.onTestFinished(() => void execFileSync('umount', [disk]))
+describe('warnings of data loss', () => {
+  test.runIf(has('root', 'mount'))(
+    'db export fails when the disk takes only a part of its output',
+    async (t) => {
+      await client.importValues(
+        Array.from({ length: 3000 }, (_, index) => ({
+          key: `book/${index}`,
+          value: 'x'.repeat(20),
+        })),
+      )
+      const disk = join(directory, 'disk')
+      mkdirSync(disk)
+      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32k', 'tmpfs', disk])
+      t.onTestFinished(() => void execFileSync('umount', [disk]))
 
-    const command = [
-      process.execPath,
-      await bundle('src/cli/main.ts'),
-      'db',
-      'export',
-      '--data-dir',
-      data,
-    ]
-    const { status, stderr } = spawnSync('sh', ['-c', '"$@" >values.csv', 'sh', ...command], {
-      cwd: disk,
-      encoding: 'utf8',
+      const command = [
+        process.execPath,
+        await bundle('src/cli/main.ts'),
+        'db',
+        'export',
+        '--data-dir',
+        data,
+      ]
+      const { status, stderr } = spawnSync('sh', ['-c', '"$@" >values.csv', 'sh', ...command], {
+        cwd: disk,
+        encoding: 'utf8',
+      })
+      expect(stderr).toBe('lampfield: the output cannot be written: the disk is full\n')
+      expect(status).toBe(1)
+    },
+  )
+
+  test('unset says when it deletes on all servers', async () => {
+    for (const device of ['Custom:night', 'Custom:door']) await ask('set', device, 'INUSE')
+    await ask('mwi', 'set', '100', '1')
+
+    expect(await ask('unset', 'Custom:door')).toEqual({ code: 0, out: '', err: '' })
+    expect(await ask('unset', 'Custom:night')).toEqual({
+      code: 0,
+      out: 'deleted Custom:night on all servers\n',
+      err: '',
     })
-    expect(stderr).toBe('lampfield: the output cannot be written: the disk is full\n')
-    expect(status).toBe(1)
-  },
-)
-
-test('unset says when it deletes on all servers', async () => {
-  for (const device of ['Custom:night', 'Custom:door']) await ask('set', device, 'INUSE')
-  await ask('mwi', 'set', '100', '1')
-
-  expect(await ask('unset', 'Custom:door')).toEqual({ code: 0, out: '', err: '' })
-  expect(await ask('unset', 'Custom:night')).toEqual({
-    code: 0,
-    out: 'deleted Custom:night on all servers\n',
-    err: '',
+    expect(await ask('mwi', 'unset', '100')).toEqual({
+      code: 0,
+      out: 'deleted 100@default on all servers\n',
+      err: '',
+    })
   })
-  expect(await ask('mwi', 'unset', '100')).toEqual({
-    code: 0,
-    out: 'deleted 100@default on all servers\n',
-    err: '',
+
+  test('forget lists the mailboxes that it deletes', async () => {
+    const { addresses } = await client.node()
+    const other = createNode({
+      name: 'lyon',
+      mdns: false,
+      listen: ['127.0.0.1:0'],
+      peers: addresses,
+    })
+    await other.start()
+    await other.set('mwi', '200@default', { newMessages: 1, oldMessages: 0 })
+    await expect.poll(() => client.mailbox('200@default')).toBeDefined()
+    await other.stop()
+
+    expect(await ask('forget', 'lyon')).toEqual({
+      code: 0,
+      out: 'deleted its mailboxes on all servers: 200@default\n',
+      err: '',
+    })
   })
-})
 
-test('forget names the mailboxes that it deletes', async () => {
-  const { addresses } = await client.node()
-  const other = createNode({ name: 'lyon', mdns: false, listen: ['127.0.0.1:0'], peers: addresses })
-  await other.start()
-  await other.set('mwi', '200@default', { newMessages: 1, oldMessages: 0 })
-  await expect.poll(() => client.mailbox('200@default')).toBeDefined()
-  await other.stop()
-
-  expect(await ask('forget', 'lyon')).toEqual({
-    code: 0,
-    out: 'deleted its mailboxes on all servers: 200@default\n',
-    err: '',
+  test.each([
+    ['unset', /deleted on all servers/],
+    ['mwi unset', /Deletes .* on all servers/],
+    ['forget', /deletes the mailboxes/],
+  ])('the help of %s says what it deletes', async (command, words) => {
+    const { out } = await cli([...command.split(' '), '--help'])
+    expect(out.replaceAll(/\s+/g, ' ')).toMatch(words)
   })
-})
-
-test.each([
-  ['unset', /deleted on all servers/],
-  ['mwi unset', /Deletes .* on all servers/],
-  ['forget', /deletes the mailboxes/],
-])('the help of %s says what it deletes', async (command, words) => {
-  const { out } = await cli([...command.split(' '), '--help'])
-  expect(out.replaceAll(/\s+/g, ' ')).toMatch(words)
 })

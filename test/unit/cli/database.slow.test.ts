@@ -3,8 +3,9 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { LampfieldError } from '../../../src/index.ts'
-import { VirtualCluster } from '../../../src/testing.ts'
 import { ServedNode } from '../../support/served-node.ts'
+import { fc } from '../../support/properties.ts'
+import { sharedKey, sharedValue } from '../../support/shared-values.ts'
 import { makeDirectory } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { cli, type CliResult } from '../../support/cli.ts'
@@ -33,8 +34,8 @@ function imports(content: string | Uint8Array, ...args: string[]): Promise<CliRe
   return lampfield('db', 'import', file, ...args)
 }
 
-describe('export', () => {
-  test('text that a spreadsheet would run or convert begins with an apostrophe', async () => {
+describe('db export', () => {
+  test('escapes with an apostrophe what a spreadsheet would run or convert', async () => {
     const changed = [
       '=1+1',
       '+4930123',
@@ -65,24 +66,9 @@ describe('export', () => {
   })
 
   test.each([['db export'], ['db show --json']])(
-    'any text of "%s" imports as it was',
+    '"%s" imports again unchanged, with any strings',
     async (command) => {
-      const { random } = new VirtualCluster({ seed: 1 })
-      const pieces = [
-        ...`''' ",;|=+-@\\{}[]:0aé€😀\u00a0\ufeff\ufffd`,
-        'true',
-        'may',
-        '1E+11',
-        'key',
-      ]
-      const text = (): string =>
-        Array.from(
-          { length: random() * 6 },
-          () => pieces[Math.floor(random() * pieces.length)],
-        ).join('')
-      const values = Object.fromEntries(
-        Array.from({ length: 5000 }, () => [`${text() || 'a'}/${text() || 'b'}`, text()]),
-      )
+      const values = Object.fromEntries(fc.sample(fc.tuple(sharedKey, sharedValue), 5000))
       await put(values)
       const { out } = await lampfield(...command.split(' '))
       await using other = await ServedNode.start('beta')
@@ -95,7 +81,7 @@ describe('export', () => {
   )
 })
 
-describe('import', () => {
+describe('db import', () => {
   const values = { 'cidname/5551234': 'Zoë’s, 5 €', 'desk/104': '007', 'desk/105': '' }
   const rows = [['key', 'value'], ...Object.entries(values)]
   const table = (separator: string): string =>
@@ -152,7 +138,7 @@ describe('import', () => {
       'CSV with separators and line breaks in its header',
       'key,"Name, first name","Room,\nfloor, wing",value\ncidname/5551234,,,"Zoë’s, 5 €"\ndesk/104,Jo,1,007\ndesk/105,Al,2,\n',
     ],
-  ])('%s gives the same values', async (title, content) => {
+  ])('reads %s', async (title, content) => {
     const err = title.endsWith('Windows-1252')
       ? expect.stringContaining('was read as Windows-1252')
       : ''
@@ -160,12 +146,12 @@ describe('import', () => {
     expect(shared()).toEqual(values)
   })
 
-  test('the CSV of the manual', async () => {
+  test('reads the CSV of the manual', async () => {
     await imports(example('backup.md', 'family,key,value'))
     expect(shared()).toEqual({ 'desk/104': '5001', 'cidname/5551234': 'Smith, Jo' })
   })
 
-  test("colons in the keys and values of Asterisk's listing stay where they are", async () => {
+  test("preserves colons in the keys and values of Asterisk's listing", async () => {
     const long = `a/${'b:'.repeat(30)}c`
     await imports(`${'/a/b: c'.padEnd(50)}: d: e\n/${long}: sip:1\n/a/short: f: g\n`)
     expect(shared()).toEqual({ 'a/b: c': 'd: e', [long]: 'sip:1', 'a/short': 'f: g' })
@@ -194,21 +180,18 @@ describe('import', () => {
     ['a/1 : x\n/a/2 : y\n', 1, 'not a line of "database show"'],
     ['a/1,x\n', 1, 'the header key,value'],
     ['', 1, 'empty'],
-  ])(
-    'fault %#: nothing is written, and the message has the line',
-    async (content, line, reason) => {
-      const { code, out, err } = await imports(content)
-      expect([code, out, shared()]).toEqual([2, '', {}])
-      expect(err.split('\n')).toEqual([
-        expect.stringContaining(`${file}:${line}: `),
-        'lampfield: nothing was imported',
-        '',
-      ])
-      expect(err).toContain(reason)
-    },
-  )
+  ])('refuses the whole file with the line of the error (%#)', async (content, line, reason) => {
+    const { code, out, err } = await imports(content)
+    expect([code, out, shared()]).toEqual([2, '', {}])
+    expect(err.split('\n')).toEqual([
+      expect.stringContaining(`${file}:${line}: `),
+      'lampfield: nothing was imported',
+      '',
+    ])
+    expect(err).toContain(reason)
+  })
 
-  test('a file that is missing, too large or full of faults gets a short answer', async () => {
+  test('answers briefly for a file that is missing, too large or full of errors', async () => {
     expect((await lampfield('db', 'import', `${file}.old`)).err).toContain('there is no such file')
     expect((await lampfield('db', 'import', '/dev/zero')).err).toContain('more than 50 MB')
     expect((await imports(csv(250_001))).err).toContain('more than 250,000 values')
@@ -217,7 +200,7 @@ describe('import', () => {
     )
   })
 
-  test('over HTTP too, one refused value keeps all from being written', async () => {
+  test('writes nothing over HTTP if one value is refused', async () => {
     const wrong = served.client.importValues([
       { key: 'a/1', value: 'x' },
       { key: 'a/2', value: '\n' },
@@ -229,7 +212,7 @@ describe('import', () => {
     expect(shared()).toEqual({})
   })
 
-  test('it fits below entries_max as a whole, or writes nothing', async () => {
+  test('writes nothing unless all values fit below entries_max', async () => {
     await using small = await ServedNode.start('small', [], { entriesMax: 1000 })
     const importsThere = (text: string): Promise<CliResult> =>
       cli(['db', 'import', '-', '--data-dir', small.directory], text)
@@ -248,7 +231,7 @@ describe('import', () => {
     await small.node.set('device_state', 'PJSIP/new', 'INUSE')
   })
 
-  test('it brings back one family, and leaves other keys alone', async () => {
+  test('restores one family without touching other keys', async () => {
     await put({ 'desk/1': 'old', 'desk/2': 'old', 'desks/1': 'old' })
     const { out } = await lampfield('db', 'export')
     await put({ 'desk/2': 'new', 'desk/3': 'new', 'desks/1': 'new' })
@@ -268,7 +251,7 @@ describe('import', () => {
     })
   })
 
-  test('forwardings are exported, and skipped by the import, which says so', async () => {
+  test('skips exported call forwardings, with a note', async () => {
     await put({ 'CF/104': '0900123', 'desk/104': '5001' })
     const { out } = await lampfield('db', 'export')
     expect(out).toContain("CF/104,'0900123")
@@ -279,7 +262,7 @@ describe('import', () => {
     expect(shared()).toEqual({ 'desk/104': '5001' })
   })
 
-  test('expired values are skipped and counted, and the others expire at their time', async () => {
+  test('honours expiry times, and skips values that have expired', async () => {
     const set = vi.spyOn(served.node, 'set')
     const inAnHour = new Date(Date.now() + 3_600_000)
     const times = [
@@ -300,7 +283,7 @@ describe('import', () => {
     ])
   })
 
-  test('100,000 values reach another server, with progress', async () => {
+  test('replicates 100,000 values, with progress', async () => {
     await using other = await ServedNode.start('beta', [served])
     const { out, err } = await imports(csv(100_000))
     expect(out).toBe('imported 100,000 values\n')
@@ -309,7 +292,7 @@ describe('import', () => {
     expect(other.node.get('shared_db', 'n/99999')).toBe('99999')
   })
 
-  test('the node finishes when the command is interrupted', async () => {
+  test('completes on the node when the command is interrupted', async () => {
     const values = Array.from({ length: 5000 }, (_, number) => ({ key: `n/${number}`, value: 'x' }))
     const stop = new AbortController()
     const headers = { 'content-type': 'application/json' }
@@ -323,7 +306,7 @@ describe('import', () => {
     await expect.poll(() => Object.keys(shared()).length).toBe(5000)
   })
 
-  test('the command fails and says so when the node stops halfway', async () => {
+  test('fails when the node stops halfway', async () => {
     served.node.addEventListener(
       'change',
       ({ detail }) => void (detail.key === 'n/600' && served.server.stop()),
@@ -335,7 +318,7 @@ describe('import', () => {
     })
   })
 
-  test('with a full disk all values are set, and the command fails and says so', async () => {
+  test('fails on a full disk, after setting all values in memory', async () => {
     const set = served.node.set.bind(served.node)
     vi.spyOn(served.node, 'set').mockImplementation(async (...args) => {
       await set(...args)
@@ -349,60 +332,64 @@ describe('import', () => {
   })
 })
 
-test('deltree deletes a family on all servers, and never everything', async () => {
-  await using other = await ServedNode.start('beta', [served])
-  await other.node.set('shared_db', 'user/1/name', 'x')
-  await put({ 'user/1/desk': 'x', 'user/10/desk': 'x', 'users/1': 'x' })
-  await expect.poll(() => Object.keys(shared())).toHaveLength(4)
-  for (const family of ['', '/']) expect((await lampfield('db', 'deltree', family)).code).toBe(2)
-  expect(await lampfield('db', 'deltree', '*')).toEqual({
-    code: 1,
-    out: '',
-    err: 'there is no family *\n',
-  })
-  expect((await lampfield('db', 'deltree', 'user', '1')).out).toBe('deleted 2 values\n')
-  expect((await lampfield('db', 'deltree', '/user/')).out).toBe('deleted 1 value\n')
-  await expect.poll(() => shared(other)).toEqual({ 'users/1': 'x' })
-})
-
-test("the console answers Asterisk's database commands in its words", async () => {
-  const [put, show] = example('values.md', 'database put').match(/(?<=-rx ').*(?=')/g) as [
-    string,
-    string,
-  ]
-  const listing =
-    '/cidname/5551234                                  : Jo Smith                 \n1 results found.'
-  const dialogue = [
-    [put, 'Updated database successfully'],
-    ['database put AMPUSER 104/name ""', 'Updated database successfully'],
-    ['database get cidname 5551234', 'Value: Jo Smith'],
-    [show, listing],
-    ['database show AMPUSER 105', '0 results found.'],
-    ['database deltree AMPUSER 104', '1 database entries removed.'],
-    ['database deltree AMPUSER', 'Database entries do not exist.'],
-    ['DATABASE SHOW', listing],
-    ['database del cidname 5551234', 'Database entry removed.'],
-    ['database del cidname 5551234', 'Database entry does not exist.'],
-    [
-      'database put CF 104 0900123',
-      'the family CF has the forwardings of users: set them in Asterisk',
-    ],
-    ['database put desk 104', 'Usage: database put <family> <key> <value>'],
-    ['database show a b c', 'Usage: database show [family] [keytree]'],
-  ]
-  const { out } = await cli(
-    ['console', '--data-dir', served.directory],
-    dialogue.map(([line]) => `${line}\n`).join(''),
-  )
-  expect(out).toBe(dialogue.map(([, answer]) => `${answer}\n`).join(''))
-  expect(await lampfield('-rx', 'database get cidname 5551234')).toEqual({
-    code: 1,
-    out: 'Database entry not found.\n',
-    err: '',
+describe('db deltree', () => {
+  test('deletes exactly one family, on all servers', async () => {
+    await using other = await ServedNode.start('beta', [served])
+    await other.node.set('shared_db', 'user/1/name', 'x')
+    await put({ 'user/1/desk': 'x', 'user/10/desk': 'x', 'users/1': 'x' })
+    await expect.poll(() => Object.keys(shared())).toHaveLength(4)
+    for (const family of ['', '/']) expect((await lampfield('db', 'deltree', family)).code).toBe(2)
+    expect(await lampfield('db', 'deltree', '*')).toEqual({
+      code: 1,
+      out: '',
+      err: 'there is no family *\n',
+    })
+    expect((await lampfield('db', 'deltree', 'user', '1')).out).toBe('deleted 2 values\n')
+    expect((await lampfield('db', 'deltree', '/user/')).out).toBe('deleted 1 value\n')
+    await expect.poll(() => shared(other)).toEqual({ 'users/1': 'x' })
   })
 })
 
-describe('expiry', () => {
+describe('the console', () => {
+  test('answers the database commands as Asterisk does', async () => {
+    const [put, show] = example('values.md', 'database put').match(/(?<=-rx ').*(?=')/g) as [
+      string,
+      string,
+    ]
+    const listing =
+      '/cidname/5551234                                  : Jo Smith                 \n1 results found.'
+    const dialogue = [
+      [put, 'Updated database successfully'],
+      ['database put AMPUSER 104/name ""', 'Updated database successfully'],
+      ['database get cidname 5551234', 'Value: Jo Smith'],
+      [show, listing],
+      ['database show AMPUSER 105', '0 results found.'],
+      ['database deltree AMPUSER 104', '1 database entries removed.'],
+      ['database deltree AMPUSER', 'Database entries do not exist.'],
+      ['DATABASE SHOW', listing],
+      ['database del cidname 5551234', 'Database entry removed.'],
+      ['database del cidname 5551234', 'Database entry does not exist.'],
+      [
+        'database put CF 104 0900123',
+        'the family CF has the forwardings of users: set them in Asterisk',
+      ],
+      ['database put desk 104', 'Usage: database put <family> <key> <value>'],
+      ['database show a b c', 'Usage: database show [family] [keytree]'],
+    ]
+    const { out } = await cli(
+      ['console', '--data-dir', served.directory],
+      dialogue.map(([line]) => `${line}\n`).join(''),
+    )
+    expect(out).toBe(dialogue.map(([, answer]) => `${answer}\n`).join(''))
+    expect(await lampfield('-rx', 'database get cidname 5551234')).toEqual({
+      code: 1,
+      out: 'Database entry not found.\n',
+      err: '',
+    })
+  })
+})
+
+describe('the expiry time of a value', () => {
   async function expectShown(expiresAt: number): Promise<void> {
     const local = new Date(expiresAt).toLocaleString('sv')
     const visitor = { key: 'visitor/1', value: 'lobby', expiresAt }
@@ -424,7 +411,7 @@ describe('expiry', () => {
     expect((await lampfield('db', 'show', 'desk')).out).toBe('KEY       VALUE\ndesk/104  5001\n')
   }
 
-  test('commands and routes print the expiry that the node reports', async () => {
+  test('is printed by commands and routes', async () => {
     const { node } = served
     const expiresAt = Date.UTC(2031, 11, 24, 18)
     await put({ 'desk/104': '5001', 'visitor/1': 'lobby' })
@@ -441,7 +428,7 @@ describe('expiry', () => {
     await expectShown(expiresAt)
   })
 
-  test('the expiry of "db put --for" is shown on another server, and survives export and import', async () => {
+  test('survives replication, export and import', async () => {
     await using writer = await ServedNode.start('beta', [served])
     const inEightHours = expect.closeTo(Date.now() + 8 * 3_600_000, -5)
     await cli(['db', 'put', 'desk', '104', '5001', '--data-dir', writer.directory])

@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, expect, test, vi } from 'vitest'
+import { afterAll, describe, expect, test, vi } from 'vitest'
 import { bundle } from '../../support/bundle.ts'
 import { ServedNode } from '../../support/served-node.ts'
 import { has, makeDirectory } from '../../support/machine.ts'
@@ -35,212 +35,237 @@ function hookWith(text: string): string {
   return file
 }
 
-test('peers with an address is corrected to peer, and with the peer IDs of 0.1 it is obsolete', async () => {
-  const warning = `${conf}:2: peers is not a setting, so this line has no effect: write peer = 10.0.0.2\n`
-  expect(await check('[general]\npeers = 10.0.0.2')).toMatchObject({ code: 0, out: warning })
-  expect(
-    (await check(`[general]\npeers = 12D3KooW${'a'.repeat(44)}, 12D3KooW${'b'.repeat(44)}`)).out,
-  ).toContain('remove the line')
+describe('config check', () => {
+  test('suggests peer for peers with an address', async () => {
+    const warning = `${conf}:2: peers is not a setting, so this line has no effect: write peer = 10.0.0.2\n`
+    expect(await check('[general]\npeers = 10.0.0.2')).toMatchObject({ code: 0, out: warning })
+  })
+
+  test('calls peers with the peer IDs of 0.1 obsolete', async () => {
+    expect(
+      (await check(`[general]\npeers = 12D3KooW${'a'.repeat(44)}, 12D3KooW${'b'.repeat(44)}`)).out,
+    ).toContain('remove the line')
+  })
+
+  test('prints 20 errors and counts the rest', async () => {
+    const text = `[general]\n${'colour = red\n'.repeat(500)}`
+    const { code, out } = await check(text)
+    expect([code, out.trimEnd().split('\n').slice(19)]).toEqual([
+      1,
+      [expect.stringContaining(':21: colour'), 'and 480 more faults'],
+    ])
+    expect((await cli(['start', '--config', conf])).err).toMatch(/and 480 more faults\n$/)
+    expect(JSON.parse((await check(text, '--json')).out)).toHaveLength(500)
+  })
+
+  test.for([
+    ['#!/bin/sh\r\ntrue\r\n', /cannot run: it has Windows line ends/],
+    ['#!/usr/bin/env sh\r\ntrue\r\n', /cannot run: it has Windows line ends/],
+    ['\ufeff#!/bin/sh\ntrue\n', /cannot run: it begins with a byte-order mark/],
+    ['#!/usr/bin/no-python\n', /cannot run: its interpreter \/usr\/bin\/no-python does not exist/],
+    ['#! /bin/sh -e\ntrue\n', /is correct/],
+  ] as const)('checks the first line of the hook %j', async ([text, message]) => {
+    const { code, out } = await check(`[hooks]\non_change = ${hookWith(text)}`)
+    expect(out).toMatch(message)
+    expect(code).toBe(Number(message.source.includes('cannot')))
+  })
+
+  test('checks the hook for alarms too', async () => {
+    const { out } = await check(`[hooks]\non_alarm = ${hookWith('#!/bin/sh\r\n')}`)
+    expect(out).toMatch(/:2: .* cannot run: it has Windows line ends/)
+  })
 })
 
-test('config check prints 20 faults and counts the others', async () => {
-  const text = `[general]\n${'colour = red\n'.repeat(500)}`
-  const { code, out } = await check(text)
-  expect([code, out.trimEnd().split('\n').slice(19)]).toEqual([
-    1,
-    [expect.stringContaining(':21: colour'), 'and 480 more faults'],
-  ])
-  expect((await cli(['start', '--config', conf])).err).toMatch(/and 480 more faults\n$/)
-  expect(JSON.parse((await check(text, '--json')).out)).toHaveLength(500)
-})
-
-test.for([
-  ['#!/bin/sh\r\ntrue\r\n', /cannot run: it has Windows line ends/],
-  ['#!/usr/bin/env sh\r\ntrue\r\n', /cannot run: it has Windows line ends/],
-  ['\ufeff#!/bin/sh\ntrue\n', /cannot run: it begins with a byte-order mark/],
-  ['#!/usr/bin/no-python\n', /cannot run: its interpreter \/usr\/bin\/no-python does not exist/],
-  ['#! /bin/sh -e\ntrue\n', /is correct/],
-] as const)('config check reads the first line of the hook %j', async ([text, message]) => {
-  const { code, out } = await check(`[hooks]\non_change = ${hookWith(text)}`)
-  expect(out).toMatch(message)
-  expect(code).toBe(Number(message.source.includes('cannot')))
-})
-
-test('config check also reads the hook for alarms', async () => {
-  const { out } = await check(`[hooks]\non_alarm = ${hookWith('#!/bin/sh\r\n')}`)
-  expect(out).toMatch(/:2: .* cannot run: it has Windows line ends/)
-})
-
-test('a node runs with a hook that cannot be started, and logs why', async (t) => {
-  const [hook, data] = [hookWith('#!/bin/sh\r\ntrue\r\n'), join(directory, 'data')]
-  mkdirSync(data)
-  writeFileSync(conf, `[hooks]\non_change = ${hook}`)
-  const node = await startNode(data, ['--config', conf])
-  t.onTestFinished(() => void node.process.kill('SIGKILL'))
-  await cli(['set', 'Custom:a', 'INUSE', '--data-dir', data])
-  await expect.poll(node.log).toMatch(/failed for device_state Custom:a: /)
-  expect(node.log()).toMatch(
-    /cannot run: it has Windows line ends[^]*Custom:a: it has Windows line ends/,
+describe('a mistake at the command line', () => {
+  test.for([17_000, 1_000_000])(
+    'a value of %d characters is refused as too long',
+    async (length) => {
+      const { code, err } = await ask('db', 'put', 'desk', '104', 'x'.repeat(length))
+      expect([code, err]).toEqual([
+        2,
+        expect.stringMatching(/a value (has )?at most 1000 characters/),
+      ])
+    },
   )
-  // Linux does not run a file that is open for writing.
-  writeFileSync(hook, '#!/bin/sh\ntrue\n')
-  const descriptor = openSync(hook, 'a')
-  await cli(['set', 'Custom:b', 'INUSE', '--data-dir', data])
-  await expect.poll(node.log).toMatch(/Custom:b: .*ETXTBSY/)
-  closeSync(descriptor)
-  expect(await node.stop()).toBe(0)
-})
 
-test.for([17_000, 1_000_000])('a value of %d characters is too long', async (length) => {
-  const { code, err } = await ask('db', 'put', 'desk', '104', 'x'.repeat(length))
-  expect([code, err]).toEqual([2, expect.stringMatching(/a value (has )?at most 1000 characters/)])
-})
+  test('blanks pasted with a device name create no second device', async () => {
+    for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b']) {
+      await ask('set', name, 'INUSE')
+    }
+    expect(await served.client.deviceStates('*z*')).toEqual([{ name: 'Custom:z', state: 'INUSE' }])
+    // An earlier release kept them.
+    await served.node.set('device_state', 'Custom:y ', 'BUSY')
+    expect((await ask('get', 'Custom:y ')).out).toBe('BUSY\n')
+    await ask('unset', 'Custom:y ')
+    expect(await served.client.deviceStates('*y*')).toEqual([])
+  })
 
-test('blanks that were pasted with the name of a device make no second device', async () => {
-  for (const name of ['Custom:z', 'Custom:z ', '\u00a0custom:z', 'Custom:z\u200b']) {
-    await ask('set', name, 'INUSE')
-  }
-  expect(await served.client.deviceStates('*z*')).toEqual([{ name: 'Custom:z', state: 'INUSE' }])
-  // An earlier release kept them.
-  await served.node.set('device_state', 'Custom:y ', 'BUSY')
-  expect((await ask('get', 'Custom:y ')).out).toBe('BUSY\n')
-  await ask('unset', 'Custom:y ')
-  expect(await served.client.deviceStates('*y*')).toEqual([])
-})
+  test('--for accepts combined units', async () => {
+    const set = vi.spyOn(served.node, 'set')
+    for (const duration of ['1h30m', '1H 30M', '90m']) {
+      expect(await ask('set', 'Custom:backup', 'INUSE', '--for', duration)).toMatchObject({
+        code: 0,
+      })
+      expect(set).toHaveBeenLastCalledWith('device_state', 'Custom:backup', 'INUSE', {
+        ttlMs: 5_400_000,
+      })
+    }
+  })
 
-test('--for takes several units, and says its limit in them', async () => {
-  const set = vi.spyOn(served.node, 'set')
-  for (const duration of ['1h30m', '1H 30M', '90m']) {
-    expect(await ask('set', 'Custom:backup', 'INUSE', '--for', duration)).toMatchObject({ code: 0 })
-    expect(set).toHaveBeenLastCalledWith('device_state', 'Custom:backup', 'INUSE', {
-      ttlMs: 5_400_000,
+  test('--for beyond its limit is refused with the range', async () => {
+    const { code, err } = await ask('set', 'Custom:backup', 'INUSE', '--for', '30d')
+    expect([code, err]).toEqual([2, expect.stringContaining('--for takes 1s to 24d, not 30d')])
+  })
+
+  test.for([
+    ['status', 'lampfield check'],
+    ['stop', 'systemctl stop'],
+    ['restart', 'systemctl restart'],
+    ['db set desk 104 5001', 'db put'],
+  ])('"lampfield %s" suggests "%s"', async ([verb, remedy]) => {
+    const { code, err } = await cli(verb!.split(' '))
+    expect([code, err.includes(remedy!), err.includes('Did you mean')]).toEqual([2, true, false])
+  })
+
+  test('asterisk setup without Asterisk says to install it', async (t) => {
+    vi.stubEnv('PATH', directory)
+    t.onTestFinished(() => void vi.unstubAllEnvs())
+    writeFileSync(conf, '')
+    expect((await cli(['asterisk', 'setup', '--dry-run', '--config', conf])).err).toMatch(
+      /asterisk is not in PATH: install Asterisk/,
+    )
+  })
+
+  test('asterisk status without a bridge suggests the setup', async () => {
+    expect((await ask('asterisk', 'status')).err).toMatch(
+      /no bridge to an Asterisk: run "lampfield asterisk setup"/,
+    )
+  })
+
+  test('explain says that an unknown device has no state', async () => {
+    expect((await ask('explain', 'PJSIP/300')).out).toMatch(/^PJSIP\/300 has no state\. /)
+  })
+
+  test.for([
+    [
+      'backup.csv',
+      'there is no family backup.csv: to write a file, run "lampfield db export > backup.csv"',
+    ],
+    ['Room', 'there is no family Room: case matters, and there is a key room/1'],
+  ] as const)('"db export %s" warns of the unknown family', async ([family, warning]) => {
+    await served.node.set('shared_db', 'room/1', 'x')
+    expect(await ask('db', 'export', family)).toEqual({
+      code: 0,
+      out: 'key,value,expires\n',
+      err: `lampfield: warning: ${warning}\n`,
     })
-  }
-  const { code, err } = await ask('set', 'Custom:backup', 'INUSE', '--for', '30d')
-  expect([code, err]).toEqual([2, expect.stringContaining('--for takes 1s to 24d, not 30d')])
-})
+  })
 
-test.for([
-  ['status', 'lampfield check'],
-  ['stop', 'systemctl stop'],
-  ['restart', 'systemctl restart'],
-  ['db set desk 104 5001', 'db put'],
-])('"lampfield %s" leads to "%s", and not to a second node', async ([verb, remedy]) => {
-  const { code, err } = await cli(verb!.split(' '))
-  expect([code, err.includes(remedy!), err.includes('Did you mean')]).toEqual([2, true, false])
-})
-
-test('asterisk setup says that there is no Asterisk, and asterisk status leads to the setup', async (t) => {
-  vi.stubEnv('PATH', directory)
-  t.onTestFinished(() => void vi.unstubAllEnvs())
-  writeFileSync(conf, '')
-  expect((await cli(['asterisk', 'setup', '--dry-run', '--config', conf])).err).toMatch(
-    /asterisk is not in PATH: install Asterisk/,
-  )
-  expect((await ask('asterisk', 'status')).err).toMatch(
-    /no bridge to an Asterisk: run "lampfield asterisk setup"/,
-  )
-})
-
-test('explain says that an unknown device has no state', async () => {
-  expect((await ask('explain', 'PJSIP/300')).out).toMatch(/^PJSIP\/300 has no state\. /)
-})
-
-test.for([
-  [
-    'backup.csv',
-    'there is no family backup.csv: to write a file, run "lampfield db export > backup.csv"',
-  ],
-  ['Room', 'there is no family Room: case matters, and there is a key room/1'],
-] as const)('"db export %s" warns, and prints what it did before', async ([family, warning]) => {
-  await served.node.set('shared_db', 'room/1', 'x')
-  expect(await ask('db', 'export', family)).toEqual({
-    code: 0,
-    out: 'key,value,expires\n',
-    err: `lampfield: warning: ${warning}\n`,
+  test('a device without a provider is set, with a suggestion of Custom:', async () => {
+    expect(await ask('set', 'night', 'INUSE')).toEqual({
+      code: 0,
+      out: '',
+      err: expect.stringContaining('Custom:night'),
+    })
+    expect(served.node.get('device_state', 'night')).toBe('INUSE')
   })
 })
 
-test('a device without a provider is set, with a hint at Custom:', async () => {
-  expect(await ask('set', 'night', 'INUSE')).toEqual({
-    code: 0,
-    out: '',
-    err: expect.stringContaining('Custom:night'),
-  })
-  expect(served.node.get('device_state', 'night')).toBe('INUSE')
-})
-
-test('a check that passes on a single server prints a note, and no alarm', async () => {
-  vi.spyOn(served.node, 'check').mockResolvedValueOnce({
-    agreed: true,
-    members: [],
-    alarms: ['No other server was heard'],
-  })
-  expect(await ask('check')).toMatchObject({
-    code: 0,
-    out: 'note: No other server was heard\nno other server is known\n',
-  })
-})
-
-test('members prints a note for a single server, and an alarm if the node gives no details', async () => {
-  await using single = await ServedNode.start('single')
-  const members = async (): Promise<string> =>
-    (await cli(['members', '--data-dir', single.directory])).out
-  const { alarmDetails: _, ...self } = single.node.members()[0]!
-  const sentence = 'No other server was heard'
-  const earlier = { ...self, alarms: [sentence] }
-  const alarmDetails = [{ kind: 'unheard', subject: '', entity: self.entity, sentence }] as const
-
-  const spy = vi.spyOn(single.node, 'members').mockReturnValue([{ ...earlier, alarmDetails }])
-  expect(await members()).toContain(`\nnote: ${sentence}\n`)
-
-  spy.mockReturnValue([earlier])
-  expect(await members()).toContain(`\nalarm: ${sentence}\n`)
-})
-
-test('members says why a killed server is dead', async (t) => {
-  await using here = await ServedNode.start('here')
-  const flags = ['--name', 'pbx2', '--cluster', here.node.cluster]
-  const peer = ['--peer', here.node.addresses()[0]!]
-  const pbx2 = await startNode(join(directory, 'killed'), [...flags, ...peer])
-  t.onTestFinished(async () => void (await pbx2.stop('SIGKILL')))
-  const ask = (...args: string[]) => cli([...args, '--data-dir', here.directory])
-  await expect.poll(() => ask('check', '--others', '1')).toMatchObject({ code: 0 })
-
-  await pbx2.stop('SIGKILL')
-
-  await expect
-    .poll(async () => (await ask('members')).out)
-    .toContain('\npbx2 is dead: its port is closed\n')
-})
-
-test('after a run as root, the start of the service advises chown', async (t) => {
-  if (!has('root')) t.skip()
-  const nobody = 65_534
-  const data = join(directory, 'service')
-  chmodSync(directory, 0o755)
-  mkdirSync(data)
-  chownSync(data, nobody, nobody)
-  await (await startNode(data)).stop()
-  chmodSync(join(data, 'store'), 0o750)
-
-  const args = [
-    await bundle('src/cli/main.ts'),
-    'start',
-    '--data-dir',
-    data,
-    '--no-mdns',
-    '--listen',
-    '127.0.0.1:0',
-  ]
-  const { status, stderr } = spawnSync(process.execPath, args, {
-    uid: nobody,
-    gid: nobody,
-    env: {},
-    encoding: 'utf8',
-    timeout: 60_000,
+describe('reports on the cluster', () => {
+  test('check on a single server prints a note instead of an alarm', async () => {
+    vi.spyOn(served.node, 'check').mockResolvedValueOnce({
+      agreed: true,
+      members: [],
+      alarms: ['No other server was heard'],
+    })
+    expect(await ask('check')).toMatchObject({
+      code: 0,
+      out: 'note: No other server was heard\nno other server is known\n',
+    })
   })
 
-  expect(stderr).toContain(`chown -R ${nobody} '${data}'`)
-  expect(status).toBe(1)
+  test('members on a single server prints a note, unless an earlier release omits the details', async () => {
+    await using single = await ServedNode.start('single')
+    const members = async (): Promise<string> =>
+      (await cli(['members', '--data-dir', single.directory])).out
+    const { alarmDetails: _, ...self } = single.node.members()[0]!
+    const sentence = 'No other server was heard'
+    const earlier = { ...self, alarms: [sentence] }
+    const alarmDetails = [{ kind: 'unheard', subject: '', entity: self.entity, sentence }] as const
+
+    const spy = vi.spyOn(single.node, 'members').mockReturnValue([{ ...earlier, alarmDetails }])
+    expect(await members()).toContain(`\nnote: ${sentence}\n`)
+
+    spy.mockReturnValue([earlier])
+    expect(await members()).toContain(`\nalarm: ${sentence}\n`)
+  })
+
+  test('members says why a killed server is dead', async (t) => {
+    await using here = await ServedNode.start('here')
+    const flags = ['--name', 'pbx2', '--cluster', here.node.cluster]
+    const peer = ['--peer', here.node.addresses()[0]!]
+    const pbx2 = await startNode(join(directory, 'killed'), [...flags, ...peer])
+    t.onTestFinished(async () => void (await pbx2.stop('SIGKILL')))
+    const ask = (...args: string[]) => cli([...args, '--data-dir', here.directory])
+    await expect.poll(() => ask('check', '--others', '1')).toMatchObject({ code: 0 })
+
+    await pbx2.stop('SIGKILL')
+
+    await expect
+      .poll(async () => (await ask('members')).out)
+      .toContain('\npbx2 is dead: its port is closed\n')
+  })
+})
+
+describe('the daemon', () => {
+  test('logs why a hook cannot start, and keeps running', async (t) => {
+    const [hook, data] = [hookWith('#!/bin/sh\r\ntrue\r\n'), join(directory, 'data')]
+    mkdirSync(data)
+    writeFileSync(conf, `[hooks]\non_change = ${hook}`)
+    const node = await startNode(data, ['--config', conf])
+    t.onTestFinished(() => void node.process.kill('SIGKILL'))
+    await cli(['set', 'Custom:a', 'INUSE', '--data-dir', data])
+    await expect.poll(node.log).toMatch(/failed for device_state Custom:a: /)
+    expect(node.log()).toMatch(
+      /cannot run: it has Windows line ends[^]*Custom:a: it has Windows line ends/,
+    )
+    // Linux does not run a file that is open for writing.
+    writeFileSync(hook, '#!/bin/sh\ntrue\n')
+    const descriptor = openSync(hook, 'a')
+    await cli(['set', 'Custom:b', 'INUSE', '--data-dir', data])
+    await expect.poll(node.log).toMatch(/Custom:b: .*ETXTBSY/)
+    closeSync(descriptor)
+    expect(await node.stop()).toBe(0)
+  })
+
+  test('advises chown after a run as root', async (t) => {
+    if (!has('root')) t.skip()
+    const nobody = 65_534
+    const data = join(directory, 'service')
+    chmodSync(directory, 0o755)
+    mkdirSync(data)
+    chownSync(data, nobody, nobody)
+    await (await startNode(data)).stop()
+    chmodSync(join(data, 'store'), 0o750)
+
+    const args = [
+      await bundle('src/cli/main.ts'),
+      'start',
+      '--data-dir',
+      data,
+      '--no-mdns',
+      '--listen',
+      '127.0.0.1:0',
+    ]
+    const { status, stderr } = spawnSync(process.execPath, args, {
+      uid: nobody,
+      gid: nobody,
+      env: {},
+      encoding: 'utf8',
+      timeout: 60_000,
+    })
+
+    expect(stderr).toContain(`chown -R ${nobody} '${data}'`)
+    expect(status).toBe(1)
+  })
 })

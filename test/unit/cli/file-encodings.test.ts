@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { readClusterKeys } from '../../../src/cli/configuration/cluster-key.ts'
 import { readConfiguration } from '../../../src/cli/configuration/configuration.ts'
 import { readTokenFile } from '../../../src/control/token.ts'
@@ -40,96 +40,108 @@ const conf = '[general]\ncluster = office\nname = Büro\n[hints]\nhint = 1235, P
 const key = '3d3b2f1a9c8e7d6c5b4a39281706f5e4d3c2b1a0f9e8d7c6b5a4938271605f4e'
 const token = 'q83vEjRWeJCrze8SNFZ4kKvN7xI0VniQ='
 
-test.each(Object.entries(saved))(
-  'a configuration, a cluster key and a token %s are read as they are meant',
-  (how, save) => {
-    const { general, hints, faults, warnings } = read(save(conf))
+describe('files as editors save them', () => {
+  test.each(Object.entries(saved))(
+    'a configuration, a cluster key and a token are read %s',
+    (how, save) => {
+      const { general, hints, faults, warnings } = read(save(conf))
+      expect(faults).toEqual([])
+      expect(general).toMatchObject({ cluster: 'office', name: 'Büro' })
+      expect(hints.hint).toEqual([['1235@default', { devices: ['PJSIP/zoé'], presence: [] }]])
+      const [first, second, ...others] = warnings
+      if (how === 'in Latin-1') {
+        expect([first, second]).toEqual([
+          expect.stringMatching(/^:3 .*"Büro": save the file in UTF-8/),
+          expect.stringMatching(/^:5 /),
+        ])
+        expect(others).toEqual([])
+      } else expect(warnings).toEqual([])
+
+      const keys = readClusterKeys(write(save(`/key/swarm/psk/1.0.0/\n/base16/\n${key}\n`)))
+      expect(keys.map((each) => Buffer.from(each).toString('hex'))).toEqual([key])
+      expect(readTokenFile(write(save(`${token}\n`)))).toBe(token)
+    },
+  )
+})
+
+describe('the syntax of the configuration', () => {
+  test.each([
+    ['"office"', 'office'],
+    ["'office'", 'office'],
+    ['“office”', 'office'],
+    ['office # ours', 'office'],
+    ['office #ours', 'office'],
+    ['"office" # ours', 'office'],
+    ['"our #1 office" ; ours', 'our #1 office'],
+    ['office#1', 'office#1'],
+    ['office\\;1', 'office;1'],
+  ])('name = %s means %s', (written, meant) => {
+    const { general, asterisk, faults } = read(
+      `[General] # main\nName = ${written}\n[asterisk]\nusername = a\npassword = ${written}\n`,
+    )
     expect(faults).toEqual([])
-    expect(general).toMatchObject({ cluster: 'office', name: 'Büro' })
-    expect(hints.hint).toEqual([['1235@default', { devices: ['PJSIP/zoé'], presence: [] }]])
-    const [first, second, ...others] = warnings
-    if (how === 'in Latin-1') {
-      expect([first, second]).toEqual([
-        expect.stringMatching(/^:3 .*"Büro": save the file in UTF-8/),
-        expect.stringMatching(/^:5 /),
-      ])
-      expect(others).toEqual([])
-    } else expect(warnings).toEqual([])
+    expect([general.name, asterisk.password]).toEqual([meant, meant])
+  })
 
-    const keys = readClusterKeys(write(save(`/key/swarm/psk/1.0.0/\n/base16/\n${key}\n`)))
-    expect(keys.map((each) => Buffer.from(each).toString('hex'))).toEqual([key])
-    expect(readTokenFile(write(save(`${token}\n`)))).toBe(token)
-  },
-)
+  test('a quoted cluster name causes a warning, since earlier releases kept the quotes', () => {
+    const { general, warnings } = read('[general]\ncluster = "office"')
+    expect(general.cluster).toBe('office')
+    expect(warnings).toEqual([
+      expect.stringMatching(/^:2 the cluster is office\. .* "office" .*write only the name/),
+    ])
+  })
 
-test.each([
-  ['"office"', 'office'],
-  ["'office'", 'office'],
-  ['“office”', 'office'],
-  ['office # ours', 'office'],
-  ['office #ours', 'office'],
-  ['"office" # ours', 'office'],
-  ['"our #1 office" ; ours', 'our #1 office'],
-  ['office#1', 'office#1'],
-  ['office\\;1', 'office;1'],
-])('name = %s means %s', (written, meant) => {
-  const { general, asterisk, faults } = read(
-    `[General] # main\nName = ${written}\n[asterisk]\nusername = a\npassword = ${written}\n`,
-  )
-  expect(faults).toEqual([])
-  expect([general.name, asterisk.password]).toEqual([meant, meant])
+  test.each([
+    [
+      'peer = "10.0.0.7:4001", "10.0.0.8:4001"',
+      { general: { peer: ['/ip4/10.0.0.7/tcp/4001', '/ip4/10.0.0.8/tcp/4001'] } },
+    ],
+    ['http = 8090', { general: { http: { host: '127.0.0.1', port: 8090 } } }],
+    ['heartbeat-ms = 500', { general: { heartbeatMs: 500 } }],
+    [
+      '[mwi]\ntype = Event_Channel  # mail\npublish_event = "MWI"',
+      { general: { publishEvent: ['mwi'], subscribeEvent: [] } },
+    ],
+    [
+      '[hints]\nexten => 1235,hint,PJSIP/bob',
+      { hints: { hint: [['1235@default', { devices: ['PJSIP/bob'], presence: [] }]] } },
+    ],
+    [
+      '[hints]\nhint = "#72", "Custom:dnd"',
+      { hints: { hint: [['#72@default', { devices: ['Custom:dnd'], presence: [] }]] } },
+    ],
+  ])('%s is understood', (line, expected) => {
+    expect(read(`[general]\n${line}`)).toMatchObject({ ...expected, faults: [] })
+  })
+
+  test.each([
+    ['^PJSIP/[[:digit:]]+$', 'PJSIP/100', 'PJSIP/alice'],
+    ['^PJSIP/[:digit:]+$', 'PJSIP/100', 'PJSIP/alice'],
+    ['^PJSIP/[[:alpha:][:digit:]_]+$', 'PJSIP/alice_1', 'PJSIP/alice-1'],
+    ['^PJSIP/[^[:space:]]+$', 'PJSIP/alice', 'PJSIP/a b'],
+  ])("Asterisk's filter %s matches %s, and not %s", (filter, passes, not) => {
+    const { devicesIn } = read(`[asterisk]\ndevices_in = ${filter}`).asterisk
+    expect([devicesIn.test(passes), devicesIn.test(not)]).toEqual([true, false])
+  })
+
+  test('a line that cannot be parsed is reported with its remedy', () => {
+    expect(read('Our office\n[general]\nname = a').faults).toEqual([
+      expect.stringMatching(/^:1 "Our office" is not a setting: .*in front of a comment/),
+    ])
+    expect(read('[hints]\nexten => _1XXX,hint,PJSIP/${EXTEN}').faults).toEqual([
+      expect.stringMatching(/^:2 only hints of single extensions/),
+    ])
+  })
 })
 
-test('servers of an earlier release had the quotation marks in the name of the cluster, so a warning names them', () => {
-  const { general, warnings } = read('[general]\ncluster = "office"')
-  expect(general.cluster).toBe('office')
-  expect(warnings).toEqual([
-    expect.stringMatching(/^:2 the cluster is office\. .* "office" .*write only the name/),
-  ])
-})
+describe('a malformed secret', () => {
+  test('in a key file gets the advice to copy the file again', () => {
+    expect(() => readClusterKeys(write(`# ours\n${key.slice(1)}\n`))).toThrow(
+      /file:2 is not a cluster key, .* copy the file again/,
+    )
+  })
 
-test.each([
-  [
-    'peer = "10.0.0.7:4001", "10.0.0.8:4001"',
-    { general: { peer: ['/ip4/10.0.0.7/tcp/4001', '/ip4/10.0.0.8/tcp/4001'] } },
-  ],
-  ['http = 8090', { general: { http: { host: '127.0.0.1', port: 8090 } } }],
-  ['heartbeat-ms = 500', { general: { heartbeatMs: 500 } }],
-  [
-    '[mwi]\ntype = Event_Channel  # mail\npublish_event = "MWI"',
-    { general: { publishEvent: ['mwi'], subscribeEvent: [] } },
-  ],
-  [
-    '[hints]\nexten => 1235,hint,PJSIP/bob',
-    { hints: { hint: [['1235@default', { devices: ['PJSIP/bob'], presence: [] }]] } },
-  ],
-  [
-    '[hints]\nhint = "#72", "Custom:dnd"',
-    { hints: { hint: [['#72@default', { devices: ['Custom:dnd'], presence: [] }]] } },
-  ],
-])('%s is understood', (line, expected) => {
-  expect(read(`[general]\n${line}`)).toMatchObject({ ...expected, faults: [] })
-})
-
-test.each([
-  ['^PJSIP/[[:digit:]]+$', 'PJSIP/100', 'PJSIP/alice'],
-  ['^PJSIP/[:digit:]+$', 'PJSIP/100', 'PJSIP/alice'],
-  ['^PJSIP/[[:alpha:][:digit:]_]+$', 'PJSIP/alice_1', 'PJSIP/alice-1'],
-  ['^PJSIP/[^[:space:]]+$', 'PJSIP/alice', 'PJSIP/a b'],
-])("Asterisk's filter %s lets %s pass, and not %s", (filter, passes, not) => {
-  const { devicesIn } = read(`[asterisk]\ndevices_in = ${filter}`).asterisk
-  expect([devicesIn.test(passes), devicesIn.test(not)]).toEqual([true, false])
-})
-
-test('what cannot be understood is named with its line and the remedy, and nobody is sent to make a new key', () => {
-  expect(read('Our office\n[general]\nname = a').faults).toEqual([
-    expect.stringMatching(/^:1 "Our office" is not a setting: .*in front of a comment/),
-  ])
-  expect(read('[hints]\nexten => _1XXX,hint,PJSIP/${EXTEN}').faults).toEqual([
-    expect.stringMatching(/^:2 only hints of single extensions/),
-  ])
-  expect(() => readClusterKeys(write(`# ours\n${key.slice(1)}\n`))).toThrow(
-    /file:2 is not a cluster key, .* copy the file again/,
-  )
-  expect(() => readTokenFile(write('short'))).toThrow(/one line of 16 to 512 ASCII characters/)
+  test('in a token file is refused with the valid form', () => {
+    expect(() => readTokenFile(write('short'))).toThrow(/one line of 16 to 512 ASCII characters/)
+  })
 })

@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } fro
 import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { createNode } from '../../../src/index.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { bundle } from '../../support/bundle.ts'
@@ -48,77 +48,79 @@ function isRunning(pid: string | undefined): boolean {
   }
 }
 
-test('a planned restart runs the hook only for what changed, and another start marks all', async (t) => {
-  await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
-  await other.start()
-  // So many states take a node several steps.
-  for (let number = 0; number < 10_000; number += 1) {
-    await other.set('device_state', `SIP/${number}`, 'INUSE')
-  }
-  for (const device of ['PJSIP/same', 'PJSIP/changes', 'PJSIP/goes', 'Custom:both']) {
-    await other.set('device_state', device, 'INUSE')
-  }
-  const server = serverWith(t, 'on_change', record, 'pattern = PJSIP/*, Custom:*')
-  const peer = ['--peer', other.addresses()[0]!]
+describe('on_change', () => {
+  test('runs only for differences after a planned restart, and for all states after another start', async (t) => {
+    await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
+    await other.start()
+    // So many states take a node several steps.
+    for (let number = 0; number < 10_000; number += 1) {
+      await other.set('device_state', `SIP/${number}`, 'INUSE')
+    }
+    for (const device of ['PJSIP/same', 'PJSIP/changes', 'PJSIP/goes', 'Custom:both']) {
+      await other.set('device_state', device, 'INUSE')
+    }
+    const server = serverWith(t, 'on_change', record, 'pattern = PJSIP/*, Custom:*')
+    const peer = ['--peer', other.addresses()[0]!]
 
-  const first = await server.start(...peer)
-  await expect.poll(server.lines).toHaveLength(4)
-  await server.ask('set Custom:both NOT_INUSE')
-  await server.ask('set Custom:own BUSY')
-  await expect.poll(server.lines).toContainEqual(expect.stringContaining('Custom:own'))
-  await first.stop('SIGUSR2')
-  const before = server.lines().length
+    const first = await server.start(...peer)
+    await expect.poll(server.lines).toHaveLength(4)
+    await server.ask('set Custom:both NOT_INUSE')
+    await server.ask('set Custom:own BUSY')
+    await expect.poll(server.lines).toContainEqual(expect.stringContaining('Custom:own'))
+    await first.stop('SIGUSR2')
+    const before = server.lines().length
 
-  await other.set('device_state', 'PJSIP/changes', 'BUSY')
-  await other.unset('device_state', 'PJSIP/goes')
-  const second = await server.start(...peer)
-  await expect.poll(server.lines).toContain('PJSIP/goes INUSE>')
-  await server.ask('set Custom:last BUSY')
-  await expect.poll(server.lines).toContain('Custom:last >BUSY')
-  expect(server.lines().slice(before).sort()).toEqual([
-    'Custom:last >BUSY',
-    'PJSIP/changes INUSE>BUSY',
-    'PJSIP/goes INUSE>',
-  ])
+    await other.set('device_state', 'PJSIP/changes', 'BUSY')
+    await other.unset('device_state', 'PJSIP/goes')
+    const second = await server.start(...peer)
+    await expect.poll(server.lines).toContain('PJSIP/goes INUSE>')
+    await server.ask('set Custom:last BUSY')
+    await expect.poll(server.lines).toContain('Custom:last >BUSY')
+    expect(server.lines().slice(before).sort()).toEqual([
+      'Custom:last >BUSY',
+      'PJSIP/changes INUSE>BUSY',
+      'PJSIP/goes INUSE>',
+    ])
 
-  await second.stop()
-  await server.start(...peer)
-  await expect.poll(server.lines).toContain('Custom:last >BUSY initial')
-  await expect.poll(server.lines).toContain('PJSIP/changes >BUSY initial')
-})
+    await second.stop()
+    await server.start(...peer)
+    await expect.poll(server.lines).toContain('Custom:last >BUSY initial')
+    await expect.poll(server.lines).toContain('PJSIP/changes >BUSY initial')
+  })
 
-test('a background job holds up neither the next hook nor a stop, and continues', async (t) => {
-  const script = 'sleep 600 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"'
-  const server = serverWith(t, 'on_change', script, 'time_limit_s = 600')
-  const node = await server.start()
-  t.onTestFinished(() => server.lines('jobs').forEach((pid) => process.kill(Number(pid))))
+  test('can leave a background job, which blocks neither the next hook nor a stop', async (t) => {
+    const script = 'sleep 600 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"'
+    const server = serverWith(t, 'on_change', script, 'time_limit_s = 600')
+    const node = await server.start()
+    t.onTestFinished(() => server.lines('jobs').forEach((pid) => process.kill(Number(pid))))
 
-  await server.ask('set Custom:a INUSE')
-  await server.ask('set Custom:b INUSE')
-  await expect.poll(() => server.lines('jobs')).toHaveLength(2)
+    await server.ask('set Custom:a INUSE')
+    await server.ask('set Custom:b INUSE')
+    await expect.poll(() => server.lines('jobs')).toHaveLength(2)
 
-  expect(await node.stop()).toBe(0)
-  expect(server.lines('jobs').map(isRunning)).toEqual([true, true])
-})
+    expect(await node.stop()).toBe(0)
+    expect(server.lines('jobs').map(isRunning)).toEqual([true, true])
+  })
 
-test('the time limit kills the children of a hook too', async (t) => {
-  const script = 'sleep 100 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"\nwait'
-  const server = serverWith(t, 'on_change', script, 'time_limit_s = 1')
-  const node = await server.start()
+  test('is killed with its children at the time limit', async (t) => {
+    const script = 'sleep 100 &\necho $! >> "$LAMPFIELD_DATA_DIR/jobs"\nwait'
+    const server = serverWith(t, 'on_change', script, 'time_limit_s = 1')
+    const node = await server.start()
 
-  await server.ask('set Custom:a INUSE')
+    await server.ask('set Custom:a INUSE')
 
-  await expect.poll(node.log).toContain('it took longer than 1 s')
-  await expect.poll(() => server.lines('jobs').map(isRunning)).toEqual([false])
-})
+    await expect.poll(node.log).toContain('it took longer than 1 s')
+    await expect.poll(() => server.lines('jobs').map(isRunning)).toEqual([false])
+  })
 
-test('the log has the error output of a hook that fails', async (t) => {
-  const server = serverWith(t, 'on_change', 'echo the door is stuck >&2\nexit 3')
-  const node = await server.start()
+  test('has its error output logged when it fails', async (t) => {
+    const server = serverWith(t, 'on_change', 'echo the door is stuck >&2\nexit 3')
+    const node = await server.start()
 
-  await server.ask('set Custom:a INUSE')
+    await server.ask('set Custom:a INUSE')
 
-  await expect.poll(node.log).toContain('failed for device_state Custom:a: the door is stuck')
+    await expect.poll(node.log).toContain('failed for device_state Custom:a: the door is stuck')
+  })
 })
 
 /** Returns the port of an SMTP server that accepts all, and the subjects that it has received. */
@@ -140,93 +142,99 @@ async function startMailServer(t: TestContext): Promise<{ port: number; subjects
   return { port: (server.address() as AddressInfo).port, subjects }
 }
 
-test('on_alarm mails when a server dies and returns, and when an alarm begins and ends', async (t) => {
-  if (!has('curl')) t.skip()
-  const { port, subjects } = await startMailServer(t)
-  const script = example('monitoring.md', 'smtp://').replace('localhost:25', `127.0.0.1:${port}`)
-  const server = serverWith(t, 'on_alarm', script)
-  await server.start()
-  const [{ addresses }] = JSON.parse((await server.ask('members --json')).out) as [
-    { addresses: [string] },
-  ]
-  const other = serverWith(t, 'on_change', 'true')
-  const flags = ['--name', 'pbx2', '--peer', addresses[0]]
-  const about = (kind: string) => (): string[] =>
-    subjects.filter((subject) => subject.includes(kind))
+describe('on_alarm', () => {
+  test('mails the beginning and end of each alarm with the script of the manual', async (t) => {
+    if (!has('curl')) t.skip()
+    const { port, subjects } = await startMailServer(t)
+    const script = example('monitoring.md', 'smtp://').replace('localhost:25', `127.0.0.1:${port}`)
+    const server = serverWith(t, 'on_alarm', script)
+    await server.start()
+    const [{ addresses }] = JSON.parse((await server.ask('members --json')).out) as [
+      { addresses: [string] },
+    ]
+    const other = serverWith(t, 'on_change', 'true')
+    const flags = ['--name', 'pbx2', '--peer', addresses[0]]
+    const about = (kind: string) => (): string[] =>
+      subjects.filter((subject) => subject.includes(kind))
 
-  const first = await other.start(...flags, '--heartbeat-ms', '900')
-  await expect.poll(about('heartbeat')).toHaveLength(1)
-  await first.stop('SIGKILL')
-  await expect.poll(about('server-dead')).toHaveLength(1)
-  await other.start(...flags)
+    const first = await other.start(...flags, '--heartbeat-ms', '900')
+    await expect.poll(about('heartbeat')).toHaveLength(1)
+    await first.stop('SIGKILL')
+    await expect.poll(about('server-dead')).toHaveLength(1)
+    await other.start(...flags)
 
-  await expect
-    .poll(about('server-dead'))
-    .toEqual(['Lampfield: server-dead begun (pbx2)', 'Lampfield: server-dead over (pbx2)'])
-  await expect
-    .poll(about('heartbeat'))
-    .toEqual([
-      'Lampfield: heartbeat-differs begun (pbx2)',
-      'Lampfield: heartbeat-differs over (pbx2)',
-    ])
+    await expect
+      .poll(about('server-dead'))
+      .toEqual(['Lampfield: server-dead begun (pbx2)', 'Lampfield: server-dead over (pbx2)'])
+    await expect
+      .poll(about('heartbeat'))
+      .toEqual([
+        'Lampfield: heartbeat-differs begun (pbx2)',
+        'Lampfield: heartbeat-differs over (pbx2)',
+      ])
+  })
+
+  test('runs once when Asterisk dies, and once when it returns', async (t) => {
+    const port = await freePort()
+    const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', port)
+    await asterisk.start()
+    t.onTestFinished(() => asterisk.kill())
+
+    const addresses = `sip_listen = 127.0.0.1:${port}\nasterisk = 127.0.0.1:${asterisk.port}`
+    const script = 'echo "$@" >> "$LAMPFIELD_DATA_DIR/runs"'
+    const server = serverWith(t, 'on_alarm', script, `[asterisk]\nmode = bridge\n${addresses}\n`)
+    await server.start('--name', 'pbx1')
+    await expect.poll(async () => (await server.ask('asterisk status')).out).toContain('in step')
+
+    asterisk.kill()
+    await expect.poll(server.lines).toHaveLength(1)
+    await asterisk.start()
+
+    await expect
+      .poll(server.lines)
+      .toEqual([
+        expect.stringMatching(/^asterisk begun pbx1 Asterisk does not answer/),
+        expect.stringMatching(/^asterisk over pbx1 Asterisk does not answer/),
+      ])
+  })
 })
 
-test('on_alarm runs once when Asterisk dies, and once when it returns', async (t) => {
-  const port = await freePort()
-  const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', port)
-  await asterisk.start()
-  t.onTestFinished(() => asterisk.kill())
+describe('the entry point of the container image', () => {
+  test('acts as init for the daemon and its hooks', async (t) => {
+    if (!has('root', 'unshare', 'tini')) t.skip()
+    const server = serverWith(t, 'on_change', 'sleep 0.1 &\necho $! > "$LAMPFIELD_DATA_DIR/jobs"')
+    const [, entryPoint = ''] = /^ENTRYPOINT (.*)/m.exec(read('src/packaging/Dockerfile')) ?? []
+    const program = [process.execPath, await bundle('src/cli/main.ts')]
+    const command = (JSON.parse(entryPoint) as string[]).flatMap((word) =>
+      word === 'lampfield' ? program : word,
+    )
+    const start = [
+      'start',
+      '--no-mdns',
+      '--listen',
+      '127.0.0.1:0',
+      '--data-dir',
+      server.data,
+      '--config',
+      join(server.data, 'lampfield.conf'),
+    ]
+    const container = spawn(
+      'unshare',
+      ['--pid', '--kill-child', '--mount-proc', ...command, ...start],
+      { stdio: 'ignore' },
+    )
+    t.onTestFinished(() => void container.kill('SIGKILL'))
 
-  const addresses = `sip_listen = 127.0.0.1:${port}\nasterisk = 127.0.0.1:${asterisk.port}`
-  const script = 'echo "$@" >> "$LAMPFIELD_DATA_DIR/runs"'
-  const server = serverWith(t, 'on_alarm', script, `[asterisk]\nmode = bridge\n${addresses}\n`)
-  await server.start('--name', 'pbx1')
-  await expect.poll(async () => (await server.ask('asterisk status')).out).toContain('in step')
+    await expect.poll(() => server.ask('set Custom:a INUSE')).toMatchObject({ code: 0 })
+    await expect.poll(() => server.lines('jobs')).toEqual([expect.stringMatching(/\d/)])
+    const init = Number(
+      readFileSync(`/proc/${container.pid}/task/${container.pid}/children`, 'utf8'),
+    )
+    await expect
+      .poll(() => readdirSync(`/proc/${init}/root/proc`))
+      .not.toContain(server.lines('jobs')[0])
 
-  asterisk.kill()
-  await expect.poll(server.lines).toHaveLength(1)
-  await asterisk.start()
-
-  await expect
-    .poll(server.lines)
-    .toEqual([
-      expect.stringMatching(/^asterisk begun pbx1 Asterisk does not answer/),
-      expect.stringMatching(/^asterisk over pbx1 Asterisk does not answer/),
-    ])
-})
-
-test("the image's entry point reaps the children of a hook, and passes a stop on", async (t) => {
-  if (!has('root', 'unshare', 'tini')) t.skip()
-  const server = serverWith(t, 'on_change', 'sleep 0.1 &\necho $! > "$LAMPFIELD_DATA_DIR/jobs"')
-  const [, entryPoint = ''] = /^ENTRYPOINT (.*)/m.exec(read('src/packaging/Dockerfile')) ?? []
-  const program = [process.execPath, await bundle('src/cli/main.ts')]
-  const command = (JSON.parse(entryPoint) as string[]).flatMap((word) =>
-    word === 'lampfield' ? program : word,
-  )
-  const start = [
-    'start',
-    '--no-mdns',
-    '--listen',
-    '127.0.0.1:0',
-    '--data-dir',
-    server.data,
-    '--config',
-    join(server.data, 'lampfield.conf'),
-  ]
-  const container = spawn(
-    'unshare',
-    ['--pid', '--kill-child', '--mount-proc', ...command, ...start],
-    { stdio: 'ignore' },
-  )
-  t.onTestFinished(() => void container.kill('SIGKILL'))
-
-  await expect.poll(() => server.ask('set Custom:a INUSE')).toMatchObject({ code: 0 })
-  await expect.poll(() => server.lines('jobs')).toEqual([expect.stringMatching(/\d/)])
-  const init = Number(readFileSync(`/proc/${container.pid}/task/${container.pid}/children`, 'utf8'))
-  await expect
-    .poll(() => readdirSync(`/proc/${init}/root/proc`))
-    .not.toContain(server.lines('jobs')[0])
-
-  process.kill(init, 'SIGTERM')
-  expect(await once(container, 'exit')).toEqual([0, null])
+    process.kill(init, 'SIGTERM')
+    expect(await once(container, 'exit')).toEqual([0, null])
+  })
 })

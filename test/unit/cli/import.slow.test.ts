@@ -30,7 +30,7 @@ function send(method: string, values: readonly unknown[]): Promise<Response> {
   })
 }
 
-describe("Asterisk's listing", () => {
+describe("db import of Asterisk's listing", () => {
   test.for([
     ['/a/1 : x\n3 results found.\n', ':2: Asterisk found 3 results, but the listing has 1'],
     ['/a/1 : x\n', ':1: the listing ends without "results found"'],
@@ -53,7 +53,7 @@ describe("Asterisk's listing", () => {
   })
 })
 
-describe('encodings', () => {
+describe('db import of other encodings', () => {
   // The bytes of the second name are also valid UTF-8.
   const czech = Buffer.from('key,value\na/1,Dvo\xf8\xe1k\na/2,V\xdd\x8aKA\n', 'latin1')
   const inUtf8 = 'key,value\na/1,Dvořák\na/2,VÝŠKA\n'
@@ -85,35 +85,43 @@ describe('encodings', () => {
   })
 })
 
-test.for([
-  ['key,value\n555,Jo\n', 2],
-  ['key,value\n555,Jo\ncidname/556,Al\n', 0],
-] as const)('a key without a family is reported with its line (%#)', async ([content, code]) => {
-  expect(await imports(content, 'cidname')).toMatchObject({
-    code,
-    err: expect.stringMatching(/:2: the key has no family.* cidname\/555/),
+describe('db import of one family', () => {
+  test.for([
+    ['key,value\n555,Jo\n', 2],
+    ['key,value\n555,Jo\ncidname/556,Al\n', 0],
+  ] as const)('reports a key without a family, with its line (%#)', async ([content, code]) => {
+    expect(await imports(content, 'cidname')).toMatchObject({
+      code,
+      err: expect.stringMatching(/:2: the key has no family.* cidname\/555/),
+    })
   })
 })
 
-test("the console reads backslashes and quotation marks as Asterisk's does", async () => {
-  await lampfield('-rx', String.raw`database put a 1 "Jo \"JJ\" Smith"`)
-  await lampfield('-rx', String.raw`database put a 2 Jo\ Smith\\`)
-  await lampfield('-rx', 'database put a 3 name="Jo Smith"')
-  expect(shared()).toEqual({ 'a/1': 'Jo "JJ" Smith', 'a/2': 'Jo Smith\\', 'a/3': 'name=Jo Smith' })
+describe('the console', () => {
+  test('reads backslashes and quotation marks as Asterisk does', async () => {
+    await lampfield('-rx', String.raw`database put a 1 "Jo \"JJ\" Smith"`)
+    await lampfield('-rx', String.raw`database put a 2 Jo\ Smith\\`)
+    await lampfield('-rx', 'database put a 3 name="Jo Smith"')
+    expect(shared()).toEqual({
+      'a/1': 'Jo "JJ" Smith',
+      'a/2': 'Jo Smith\\',
+      'a/3': 'name=Jo Smith',
+    })
+  })
 })
 
-describe('JSON over HTTP', () => {
-  test('an expiry of null is none, and a short number is its digits', async () => {
+describe('an import of JSON over HTTP', () => {
+  test('takes null as no expiry, and a short number as its digits', async () => {
     await (await send('POST', [{ key: 'a/1', value: 5001, expiresAt: null }])).text()
     expect(shared()).toEqual({ 'a/1': '5001' })
   })
 
-  test.for([null, 2 ** 62])('the value %s is refused', async (value) => {
+  test.for([null, 2 ** 62])('refuses the value %s', async (value) => {
     expect((await send('POST', [{ key: 'a/1', value }])).status).toBe(400)
   })
 })
 
-describe('--replace', () => {
+describe('db import --replace', () => {
   const before = { 'cidname/1': 'Al', 'cidname/2': 'Bo', 'cidname/3': 'Cy', 'cidnames/1': 'x' }
   const replace = (content: string): Promise<CliResult> => imports(content, 'cidname', '--replace')
   beforeEach(async () => {
@@ -122,7 +130,7 @@ describe('--replace', () => {
     }
   })
 
-  test('it writes only the differences, and deletes last', async () => {
+  test('writes only the differences, deletions last', async () => {
     const written: string[] = []
     served.node.addEventListener(
       'entry',
@@ -137,7 +145,7 @@ describe('--replace', () => {
     expect(written).toEqual(['cidname/2 "Bob"', 'cidname/4 "Di"', 'cidname/3 undefined'])
   })
 
-  test('it deletes what another server has set, on that server too', async () => {
+  test('deletes the values of other servers too', async () => {
     await using other = await ServedNode.start('beta', [served])
     await other.node.set('shared_db', 'cidname/9', 'Ed')
     await expect.poll(shared).toHaveProperty(['cidname/9'])
@@ -149,7 +157,7 @@ describe('--replace', () => {
       .toEqual({ 'cidname/1': 'Al', 'cidnames/1': 'x' })
   })
 
-  test('another expiry is a difference, and the same one is not', async () => {
+  test('rewrites a value only if its expiry differs', async () => {
     const content = `key,value,expires\ncidname/1,Al,${Date.now() + 3_600_000}\n`
     expect((await replace(content)).out).toMatch(/^imported 1 value/)
     expect((await replace(content)).out).toMatch(/^imported 0 values/)
@@ -165,17 +173,17 @@ describe('--replace', () => {
     'key,value,expires\ncidname/1,x,2021-01-01 10:00\n',
     '/cidname/1 : x\n3 results found.\n',
     '/cidname/1 : x\n',
-  ])('the file %j changes nothing', async (content) => {
+  ])('changes nothing for the file %j', async (content) => {
     expect((await replace(content)).code).toBe(2)
     expect(shared()).toEqual(before)
   })
 
-  test('it needs a family', async () => {
+  test('needs a family', async () => {
     expect((await imports('key,value\na/1,x\n', '--replace')).err).toContain('needs a family')
   })
 
   test.for([[[]], [[{ key: 'desk/1', value: 'x' }]]])(
-    'over HTTP, %j changes nothing',
+    'changes nothing over HTTP for %j',
     async ([values]) => {
       expect((await send('PUT', values!)).status).toBe(400)
       expect(shared()).toEqual(before)

@@ -1,107 +1,131 @@
 import { execFileSync } from 'node:child_process'
 import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { has, makeDirectory } from '../../support/machine.ts'
 import { cli } from '../../support/cli.ts'
 
 const directory = makeDirectory()
 
-test('a usage error has one line and the exit code 2', async () => {
-  expect(await cli(['get'])).toEqual({
-    code: 2,
-    out: '',
-    err: "lampfield: missing required argument 'device'\n",
+describe('keygen', () => {
+  test('writes a key that only its owner can read', async () => {
+    const file = join(directory, 'new', 'cluster.key')
+    expect(await cli(['keygen', file])).toMatchObject({ code: 0 })
+    expect(statSync(file).mode & 0o777).toBe(0o600)
   })
-  expect(await cli(['get', 'x', '--data-dir', ''])).toEqual({
-    code: 2,
-    out: '',
-    err: 'lampfield: --data-dir: the value is missing\n',
-  })
-  expect(await cli(['set', 'Custom:x', 'IN_USE'])).toMatchObject({
-    code: 2,
-    err: expect.stringMatching(/^lampfield: "IN_USE" is not a device state: use one of/),
-  })
-  expect(await cli(['start', '--http', 'nowhere', '--log-level', 'loud'])).toMatchObject({
-    code: 2,
-    err: expect.stringMatching(
-      /^lampfield: --http: "nowhere" is not an address.*\nlampfield: --log-level: "loud" is not possible here: use error, warn/,
-    ),
-  })
-})
 
-test('a command for a node that does not run has one line and the exit code 1', async () => {
-  for (const line of ['members', 'set x INUSE', 'watch', 'console', '-rx members']) {
-    expect(await cli([...line.split(' '), '--data-dir', directory]), line).toMatchObject({
+  test('never overwrites a key', async () => {
+    const file = join(directory, 'existing.key')
+    await cli(['keygen', file])
+    expect(await cli(['keygen', file])).toMatchObject({
       code: 1,
-      err: `lampfield: no node runs with data directory ${directory}: start one with \`lampfield start\`\n`,
+      err: expect.stringMatching(/ exists, and a key is never overwritten: /),
     })
-  }
+  })
 })
 
-test.for(['start', 'demo'])(
-  'refuses %s on Windows, with the advice to use WSL',
-  async (command, t) => {
-    const platform = vi.spyOn(process, 'platform', 'get').mockReturnValue('win32')
-    t.onTestFinished(() => platform.mockRestore())
+describe('config check', () => {
+  test('prints each error with its line', async () => {
+    const file = join(directory, 'lampfield.conf')
+    writeFileSync(file, '[general]\nname =\n')
+    expect(await cli(['config', 'check', file])).toMatchObject({
+      code: 1,
+      out: `${file}:2: the value is missing\n`,
+    })
+    expect(JSON.parse((await cli(['config', 'check', file, '--json'])).out)).toEqual([
+      { severity: 'fault', source: `${file}:2`, sentence: 'the value is missing' },
+    ])
+  })
 
-    expect(await cli([command, '--data-dir', directory])).toEqual({
+  test('reports a missing token file', async () => {
+    const file = join(directory, 'lampfield.conf')
+    writeFileSync(file, '[general]\nhttp = 8090\nhttp_token_file = nowhere\n')
+    expect(await cli(['config', 'check', file])).toMatchObject({
+      code: 1,
+      out: `${file}:3: the token file ${directory}/nowhere cannot be read: there is no such file (ENOENT)\n`,
+    })
+  })
+
+  test('accepts the sample', async () => {
+    const file = join(directory, 'lampfield.conf')
+    writeFileSync(file, (await cli(['config', 'sample'])).out)
+    expect(await cli(['config', 'check', file])).toMatchObject({
+      code: 0,
+      out: `${file} is correct\n`,
+    })
+  })
+})
+
+describe('the command line', () => {
+  test('prints one line and exits with 2 for a usage error', async () => {
+    expect(await cli(['get'])).toEqual({
+      code: 2,
+      out: '',
+      err: "lampfield: missing required argument 'device'\n",
+    })
+    expect(await cli(['get', 'x', '--data-dir', ''])).toEqual({
+      code: 2,
+      out: '',
+      err: 'lampfield: --data-dir: the value is missing\n',
+    })
+    expect(await cli(['set', 'Custom:x', 'IN_USE'])).toMatchObject({
+      code: 2,
+      err: expect.stringMatching(/^lampfield: "IN_USE" is not a device state: use one of/),
+    })
+    expect(await cli(['start', '--http', 'nowhere', '--log-level', 'loud'])).toMatchObject({
+      code: 2,
+      err: expect.stringMatching(
+        /^lampfield: --http: "nowhere" is not an address.*\nlampfield: --log-level: "loud" is not possible here: use error, warn/,
+      ),
+    })
+  })
+
+  test('prints one line and exits with 1 if no node runs', async () => {
+    for (const line of ['members', 'set x INUSE', 'watch', 'console', '-rx members']) {
+      expect(await cli([...line.split(' '), '--data-dir', directory]), line).toMatchObject({
+        code: 1,
+        err: `lampfield: no node runs with data directory ${directory}: start one with \`lampfield start\`\n`,
+      })
+    }
+  })
+
+  test.for(['start', 'demo'])(
+    'refuses %s on Windows, with the advice to use WSL',
+    async (command, t) => {
+      const platform = vi.spyOn(process, 'platform', 'get').mockReturnValue('win32')
+      t.onTestFinished(() => platform.mockRestore())
+
+      expect(await cli([command, '--data-dir', directory])).toEqual({
+        code: 1,
+        out: '',
+        err: 'lampfield: the daemon does not run on Windows: use WSL\n',
+      })
+    },
+  )
+
+  test('refuses --node for a local command', async () => {
+    expect(await cli(['systemd', '--node', 'pbx2:8090'])).toEqual({
+      code: 2,
+      out: '',
+      err: 'lampfield: "systemd" works on this machine only: leave out --node\n',
+    })
+  })
+
+  test('reports a --node that is unreachable', async () => {
+    expect(await cli(['--node', '127.0.0.1:1', 'members'])).toEqual({
       code: 1,
       out: '',
-      err: 'lampfield: the daemon does not run on Windows: use WSL\n',
+      err: expect.stringMatching(
+        /^lampfield: http:\/\/127\.0\.0\.1:1 cannot be reached .*: its node must run there with the setting http\n$/,
+      ),
     })
-  },
-)
-
-test('keygen writes a key that only its owner can read, and never overwrites one', async () => {
-  const file = join(directory, 'new', 'cluster.key')
-  expect(await cli(['keygen', file])).toMatchObject({ code: 0 })
-  expect(statSync(file).mode & 0o777).toBe(0o600)
-  expect(await cli(['keygen', file])).toMatchObject({
-    code: 1,
-    err: expect.stringMatching(/ exists, and a key is never overwritten: /),
   })
 })
 
-test('config check names each fault with its line', async () => {
-  const file = join(directory, 'lampfield.conf')
-  writeFileSync(file, '[general]\nname =\n')
-  expect(await cli(['config', 'check', file])).toMatchObject({
-    code: 1,
-    out: `${file}:2: the value is missing\n`,
+describe('systemd', () => {
+  test.runIf(has('systemd-analyze'))('prints a valid unit', async () => {
+    const file = join(directory, 'lampfield.service')
+    writeFileSync(file, (await cli(['systemd', '--user', 'root'])).out)
+    execFileSync('systemd-analyze', ['verify', file])
   })
-  expect(JSON.parse((await cli(['config', 'check', file, '--json'])).out)).toEqual([
-    { severity: 'fault', source: `${file}:2`, sentence: 'the value is missing' },
-  ])
-  writeFileSync(file, '[general]\nhttp = 8090\nhttp_token_file = nowhere\n')
-  expect(await cli(['config', 'check', file])).toMatchObject({
-    code: 1,
-    out: `${file}:3: the token file ${directory}/nowhere cannot be read: there is no such file (ENOENT)\n`,
-  })
-  writeFileSync(file, (await cli(['config', 'sample'])).out)
-  expect(await cli(['config', 'check', file])).toMatchObject({
-    code: 0,
-    out: `${file} is correct\n`,
-  })
-})
-
-test('a node on another machine is asked only by commands that ask a node', async () => {
-  expect(await cli(['systemd', '--node', 'pbx2:8090'])).toEqual({
-    code: 2,
-    out: '',
-    err: 'lampfield: "systemd" works on this machine only: leave out --node\n',
-  })
-  expect(await cli(['--node', '127.0.0.1:1', 'members'])).toEqual({
-    code: 1,
-    out: '',
-    err: expect.stringMatching(
-      /^lampfield: http:\/\/127\.0\.0\.1:1 cannot be reached .*: its node must run there with the setting http\n$/,
-    ),
-  })
-})
-
-test.runIf(has('systemd-analyze'))('the systemd unit is valid', async () => {
-  const file = join(directory, 'lampfield.service')
-  writeFileSync(file, (await cli(['systemd', '--user', 'root'])).out)
-  execFileSync('systemd-analyze', ['verify', file])
 })

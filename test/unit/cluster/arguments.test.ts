@@ -1,7 +1,7 @@
 /** The mistakes of applications in plain JavaScript. */
 import * as lampfield from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 
 /** Without types, as such an application has it. */
 const { createNode, defineChannel, isFiniteNumber, LampfieldError, latestReducer, maxReducer } =
@@ -24,150 +24,132 @@ async function startNode(options: object = {}): Promise<any> {
   return server!.node
 }
 
-test('a function that combines entries is refused as a reducer, with the right form', async () => {
-  const remedy = refusal(/gets a key, and must return a reducer.*\{ name: 'count', reduce: /)
-  for (const reducer of [(entries: any) => entries.length, (entries: any) => entries.map(String)]) {
-    const channel = defineChannel({ name: 'calls', value: isFiniteNumber, reducer })
-    expect(() => createNode({ channels: [channel] })).toThrow(remedy)
-    const node = await startNode({ channels: [{ ...channel, rule: 'own' }] })
-    await expect(node.set('calls', 'support', 1)).rejects.toThrow(remedy)
-  }
-  const chosen = defineChannel({ name: 'calls', value: isFiniteNumber, reducer: () => maxReducer })
-  const node = await startNode({ channels: [chosen] })
-  await node.set(chosen, 'support', 3)
-  expect(node.get(chosen, 'support')).toBe(3)
-})
-
-test('a lasting channel with a reducer that combines is a warning', () => {
-  const warnings = collectWarnings()
-  defineChannel({ name: 'flags', value: isFiniteNumber, lasting: true })
-  defineChannel({ name: 'notes', value: isFiniteNumber, lasting: true, reducer: latestReducer() })
-  defineChannel({ name: 'record', value: isFiniteNumber, lasting: true, reducer: maxReducer })
-  expect(warnings).toEqual([
-    expect.stringMatching(/record is lasting, so its reducer max gets only the newest value/),
-  ])
-})
-
-test('an unknown option is one warning, with the nearest name', async () => {
-  const warnings = collectWarnings()
-  createNode({ key: 'secret', peer: [], dataDir: 'data', mDNS: false, colour: 'red' })
-  defineChannel({ name: 'calls', value: isFiniteNumber, persistant: true })
-  const node = await startNode()
-  for (const device of ['a', 'b']) await node.set('device_state', device, 'INUSE', { ttl: 5 })
-  const nearest = warnings.map((warning) =>
-    /no option (\w+), and ignores it: (?:did you mean (\w+)\?|it has \w+, )/
-      .exec(warning)
-      ?.slice(1),
-  )
-  expect(nearest).toEqual([
-    ['key', 'clusterKey'],
-    ['peer', 'peers'],
-    ['dataDir', 'dataDirectory'],
-    ['mDNS', 'mdns'],
-    ['colour', undefined],
-    ['persistant', 'persistent'],
-    ['ttl', 'ttlMs'],
-  ])
-})
-
-test('a cluster key in hexadecimal digits is the same key as its bytes', async () => {
-  const [digits, local] = ['0aF1'.repeat(16), { mdns: false, listen: ['127.0.0.1:0'] }]
-  await using a = createNode({ ...local, clusterKey: `${digits}\r\n` })
-  await a.start()
-  await using b = createNode({
-    ...local,
-    clusterKey: Buffer.from(digits, 'hex'),
-    peers: a.addresses(),
+describe('the arguments of the library', () => {
+  test('cause one warning for an unknown option, with the nearest name', async () => {
+    const warnings = collectWarnings()
+    createNode({ key: 'secret', peer: [], dataDir: 'data', mDNS: false, colour: 'red' })
+    defineChannel({ name: 'calls', value: isFiniteNumber, persistant: true })
+    const node = await startNode()
+    for (const device of ['a', 'b']) await node.set('device_state', device, 'INUSE', { ttl: 5 })
+    const nearest = warnings.map((warning) =>
+      /no option (\w+), and ignores it: (?:did you mean (\w+)\?|it has \w+, )/
+        .exec(warning)
+        ?.slice(1),
+    )
+    expect(nearest).toEqual([
+      ['key', 'clusterKey'],
+      ['peer', 'peers'],
+      ['dataDir', 'dataDirectory'],
+      ['mDNS', 'mdns'],
+      ['colour', undefined],
+      ['persistant', 'persistent'],
+      ['ttl', 'ttlMs'],
+    ])
   })
-  await b.start()
-  await b.until(() => b.members().length === 2)
-  expect(() => createNode({ clusterKey: digits.slice(1) })).toThrow(
-    refusal(/64 hexadecimal digits, and this one has 63 characters$/),
-  )
-  for (const clusterKey of ['', null]) {
-    expect(() => createNode({ clusterKey })).toThrow(refusal(/hexadecimal/))
-  }
-})
 
-test('a wrong type is refused by its name', async () => {
-  expect(() => createNode({ peers: 'pbx2' })).toThrow(
-    refusal(/option peers of createNode must be an array of strings, and is a string/),
-  )
-  expect(() => createNode({ mdns: 'false' })).toThrow(
-    refusal(/option mdns of createNode must be true or false/),
-  )
-  expect(() => createNode({ heartbeatMs: 'fast' })).toThrow(
-    refusal(/option heartbeatMs of createNode must be a number/),
-  )
-  const node = await startNode({ heartbeatMs: '500' })
-  await expect(node.set('device_state', 104, 'INUSE')).rejects.toThrow(
-    refusal(/a key must be a string, and is a number/),
-  )
-  await expect(node.set('device_state', 'a', 'INUSE', { time: new Date() })).rejects.toThrow(
-    refusal(/option time of set/),
-  )
-})
+  test('take a cluster key as hexadecimal digits or as bytes', async () => {
+    const [digits, local] = ['0aF1'.repeat(16), { mdns: false, listen: ['127.0.0.1:0'] }]
+    await using a = createNode({ ...local, clusterKey: `${digits}\r\n` })
+    await a.start()
+    await using b = createNode({
+      ...local,
+      clusterKey: Buffer.from(digits, 'hex'),
+      peers: a.addresses(),
+    })
+    await b.start()
+    await b.until(() => b.members().length === 2)
+  })
 
-test('no value in any place of any call gives another error than a LampfieldError', async () => {
-  collectWarnings()
-  const signal = AbortSignal.abort()
-  const node = await startNode({ latestDevices: ['Custom:*'] })
-  const definition = {
-    name: 'calls',
-    value: isFiniteNumber,
-    reducer: maxReducer,
-    lasting: false,
-    persistent: false,
-    rule: 'max',
-  }
-  const options =
-    'cluster entityId name dataDirectory channels latestDevices listen peers mdns clusterKey admit heartbeatMs entriesMax log clock'
-  const calls: Record<string, unknown[]> = {
-    createNode: [Object.fromEntries(options.split(' ').map((name) => [name, undefined]))],
-    defineChannel: [definition],
-    start: [{ signal: undefined, prepare: undefined }],
-    set: [
-      'device_state',
-      'Custom:a',
-      'INUSE',
-      { kept: true, time: 1, ttlMs: 1, signal: undefined },
-    ],
-    unset: ['device_state', 'Custom:a'],
-    own: ['device_state', 'Custom:a'],
-    get: ['device_state', 'Custom:a'],
-    explain: ['device_state', 'Custom:a'],
-    list: ['device_state', '*'],
-    entries: ['device_state', '*', { server: 'server1' }],
-    snapshot: ['device_state'],
-    watch: ['*', { channel: 'mwi', initial: true, signal }],
-    until: [() => true, { signal }],
-    settled: [{ signal }],
-    check: [{ signal }],
-    roundTrips: [{ changes: 1, signal }],
-    leader: ['device_state', { servers: 1 }],
-    forget: ['server2'],
-    usePeers: [[]],
-    introduce: [() => ({})],
-    useEntity: ['02:00:00:00:00:09'],
-    addEventListener: ['change', () => {}, { channel: 'mwi', signal }],
-    stop: [{ returnMs: 0, handOverMs: 0 }],
-  }
-  const raw: string[] = []
-  for (const [name, right] of Object.entries(calls)) {
-    for (const args of withOneWrong(right)) {
-      const call = async (): Promise<unknown> =>
-        ((lampfield as any)[name] ?? node[name]).apply(node, args)
-      // Some calls are right all the same, and wait.
-      const outcome = await Promise.race([
-        call().catch((error: unknown) => error),
-        new Promise(setImmediate),
-      ])
-      if (outcome instanceof Error && !(outcome instanceof LampfieldError)) {
-        raw.push(`${name}: ${outcome.message}`)
+  test('are refused with a malformed cluster key', async () => {
+    const digits = '0aF1'.repeat(16)
+    expect(() => createNode({ clusterKey: digits.slice(1) })).toThrow(
+      refusal(/64 hexadecimal digits, and this one has 63 characters$/),
+    )
+    for (const clusterKey of ['', null]) {
+      expect(() => createNode({ clusterKey })).toThrow(refusal(/hexadecimal/))
+    }
+  })
+
+  test('are refused by name if they have the wrong type', async () => {
+    expect(() => createNode({ peers: 'pbx2' })).toThrow(
+      refusal(/option peers of createNode must be an array of strings, and is a string/),
+    )
+    expect(() => createNode({ mdns: 'false' })).toThrow(
+      refusal(/option mdns of createNode must be true or false/),
+    )
+    expect(() => createNode({ heartbeatMs: 'fast' })).toThrow(
+      refusal(/option heartbeatMs of createNode must be a number/),
+    )
+    const node = await startNode({ heartbeatMs: '500' })
+    await expect(node.set('device_state', 104, 'INUSE')).rejects.toThrow(
+      refusal(/a key must be a string, and is a number/),
+    )
+    await expect(node.set('device_state', 'a', 'INUSE', { time: new Date() })).rejects.toThrow(
+      refusal(/option time of set/),
+    )
+  })
+
+  test('cause no error but a LampfieldError, whichever of them is wrong', async () => {
+    collectWarnings()
+    const signal = AbortSignal.abort()
+    const node = await startNode({ latestDevices: ['Custom:*'] })
+    const definition = {
+      name: 'calls',
+      value: isFiniteNumber,
+      reducer: maxReducer,
+      lasting: false,
+      persistent: false,
+      rule: 'max',
+    }
+    const options =
+      'cluster entityId name dataDirectory channels latestDevices listen peers mdns clusterKey admit heartbeatMs entriesMax log clock'
+    const calls: Record<string, unknown[]> = {
+      createNode: [Object.fromEntries(options.split(' ').map((name) => [name, undefined]))],
+      defineChannel: [definition],
+      start: [{ signal: undefined, prepare: undefined }],
+      set: [
+        'device_state',
+        'Custom:a',
+        'INUSE',
+        { kept: true, time: 1, ttlMs: 1, signal: undefined },
+      ],
+      unset: ['device_state', 'Custom:a'],
+      own: ['device_state', 'Custom:a'],
+      get: ['device_state', 'Custom:a'],
+      explain: ['device_state', 'Custom:a'],
+      list: ['device_state', '*'],
+      entries: ['device_state', '*', { server: 'server1' }],
+      snapshot: ['device_state'],
+      watch: ['*', { channel: 'mwi', initial: true, signal }],
+      until: [() => true, { signal }],
+      settled: [{ signal }],
+      check: [{ signal }],
+      roundTrips: [{ changes: 1, signal }],
+      leader: ['device_state', { servers: 1 }],
+      forget: ['server2'],
+      usePeers: [[]],
+      introduce: [() => ({})],
+      useEntity: ['02:00:00:00:00:09'],
+      addEventListener: ['change', () => {}, { channel: 'mwi', signal }],
+      stop: [{ returnMs: 0, handOverMs: 0 }],
+    }
+    const raw: string[] = []
+    for (const [name, right] of Object.entries(calls)) {
+      for (const args of withOneWrong(right)) {
+        const call = async (): Promise<unknown> =>
+          ((lampfield as any)[name] ?? node[name]).apply(node, args)
+        // Some calls are right all the same, and wait.
+        const outcome = await Promise.race([
+          call().catch((error: unknown) => error),
+          new Promise(setImmediate),
+        ])
+        if (outcome instanceof Error && !(outcome instanceof LampfieldError)) {
+          raw.push(`${name}: ${outcome.message}`)
+        }
       }
     }
-  }
-  expect(raw).toEqual([])
+    expect(raw).toEqual([])
+  })
 })
 
 /** The arguments with a wrong value in one place: as an argument, or as one of its fields. */
@@ -182,16 +164,51 @@ function withOneWrong(right: readonly unknown[]): unknown[][] {
   )
 }
 
-test('the rule for channel names says that all letters are lower-case', () => {
-  expect(() => defineChannel({ name: 'rateLimit', value: isFiniteNumber })).toThrow(
-    refusal(/32 lower-case letters, digits.*rate_limit/),
-  )
+describe('defineChannel', () => {
+  test('refuses a bare combining function as reducer, with the right form', async () => {
+    const remedy = refusal(/gets a key, and must return a reducer.*\{ name: 'count', reduce: /)
+    for (const reducer of [
+      (entries: any) => entries.length,
+      (entries: any) => entries.map(String),
+    ]) {
+      const channel = defineChannel({ name: 'calls', value: isFiniteNumber, reducer })
+      expect(() => createNode({ channels: [channel] })).toThrow(remedy)
+      const node = await startNode({ channels: [{ ...channel, rule: 'own' }] })
+      await expect(node.set('calls', 'support', 1)).rejects.toThrow(remedy)
+    }
+    const chosen = defineChannel({
+      name: 'calls',
+      value: isFiniteNumber,
+      reducer: () => maxReducer,
+    })
+    const node = await startNode({ channels: [chosen] })
+    await node.set(chosen, 'support', 3)
+    expect(node.get(chosen, 'support')).toBe(3)
+  })
+
+  test('warns of a lasting channel with a combining reducer', () => {
+    const warnings = collectWarnings()
+    defineChannel({ name: 'flags', value: isFiniteNumber, lasting: true })
+    defineChannel({ name: 'notes', value: isFiniteNumber, lasting: true, reducer: latestReducer() })
+    defineChannel({ name: 'record', value: isFiniteNumber, lasting: true, reducer: maxReducer })
+    expect(warnings).toEqual([
+      expect.stringMatching(/record is lasting, so its reducer max gets only the newest value/),
+    ])
+  })
+
+  test('refuses a name with upper-case letters, and suggests one', () => {
+    expect(() => defineChannel({ name: 'rateLimit', value: isFiniteNumber })).toThrow(
+      refusal(/32 lower-case letters, digits.*rate_limit/),
+    )
+  })
 })
 
-test('a partition of servers that do not exist is refused', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  await cluster.add(2)
-  expect(() => cluster.hub.partition(['server1'], ['b'])).toThrow(
-    refusal(/no server b: the servers are server1, server2/),
-  )
+describe('a virtual cluster', () => {
+  test('refuses to partition servers that do not exist', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    await cluster.add(2)
+    expect(() => cluster.hub.partition(['server1'], ['b'])).toThrow(
+      refusal(/no server b: the servers are server1, server2/),
+    )
+  })
 })

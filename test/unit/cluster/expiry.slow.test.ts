@@ -1,7 +1,7 @@
 /** States that end by themselves, and the node of a standby pair. */
 import type { Node } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 
 async function startTwo(): Promise<[VirtualCluster, VirtualServer, VirtualServer]> {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -12,123 +12,136 @@ async function startTwo(): Promise<[VirtualCluster, VirtualServer, VirtualServer
 
 const lamp = ({ node }: { node: Node }) => node.get('device_state', 'Custom:job')
 
-test('a state ends after its time unless it is set again, and stays if it is set without one', async () => {
-  const [cluster, a, b] = await startTwo()
-  for (let round = 0; round < 3; round++) {
-    await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 30_000 })
-    await cluster.pass(29_000)
-    expect(lamp(b)).toBe('INUSE')
-  }
-  await cluster.pass(1100)
-  expect([lamp(a), lamp(b)]).toEqual([undefined, undefined])
-  await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 1000 })
-  await a.node.set('device_state', 'Custom:job', 'BUSY')
-  a.kill()
-  await a.start()
-  await cluster.pass(10_000)
-  expect(lamp(b)).toBe('BUSY')
+describe('a state with a signal', () => {
+  test('is withdrawn only by the signal of its last write', async () => {
+    const [cluster, a, b] = await startTwo()
+    const [first, second] = [new AbortController(), new AbortController()]
+    await a.node.set('device_state', 'Custom:job', 'INUSE', { signal: first.signal })
+    await a.node.set('device_state', 'Custom:job', 'BUSY', { signal: second.signal })
+    first.abort()
+    await cluster.pass(100)
+    expect(lamp(b)).toBe('BUSY')
+    second.abort()
+    await cluster.pass(100)
+    expect(lamp(b)).toBeUndefined()
+    await expect(
+      a.node.set('device_state', 'Custom:job', 'INUSE', { signal: first.signal }),
+    ).rejects.toMatchObject({ code: 'aborted' })
+  })
+
+  test('does not return after a restart', async () => {
+    const [, a] = await startTwo()
+    await a.node.set('device_state', 'Custom:job', 'INUSE', {
+      signal: new AbortController().signal,
+    })
+    a.kill()
+    await a.start()
+    expect(lamp(a)).toBeUndefined()
+  })
 })
 
-test('the time of a state goes on over a restart, and a clock that is set back does not make it endless', async () => {
-  const [cluster, a, b] = await startTwo()
-  const restart = async (downMs: number): Promise<void> => {
+describe('a state with a time to live', () => {
+  test('expires unless it is refreshed', async () => {
+    const [cluster, a, b] = await startTwo()
+    for (let round = 0; round < 3; round++) {
+      await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 30_000 })
+      await cluster.pass(29_000)
+      expect(lamp(b)).toBe('INUSE')
+    }
+    await cluster.pass(1100)
+    expect([lamp(a), lamp(b)]).toEqual([undefined, undefined])
+  })
+
+  test('no longer expires once it is set without one', async () => {
+    const [cluster, a, b] = await startTwo()
+    await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 1000 })
+    await a.node.set('device_state', 'Custom:job', 'BUSY')
+    a.kill()
+    await a.start()
+    await cluster.pass(10_000)
+    expect(lamp(b)).toBe('BUSY')
+  })
+
+  test('keeps its expiry time across restarts, even if the clock is set back', async () => {
+    const [cluster, a, b] = await startTwo()
+    const restart = async (downMs: number): Promise<void> => {
+      await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 30_000 })
+      a.kill()
+      await cluster.pass(downMs)
+      await a.start()
+    }
+    await restart(10_000)
+    await cluster.pass(19_000)
+    expect(lamp(b)).toBe('INUSE')
+    await cluster.pass(2000)
+    expect(lamp(b)).toBeUndefined()
+
+    await restart(31_000)
+    expect(lamp(a)).toBeUndefined()
+    expect([...a.disk.keys()].filter((name) => name.includes('Custom:job'))).toEqual([])
+
+    a.clockOffsetMs = 86_400_000
     await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 30_000 })
     a.kill()
-    await cluster.pass(downMs)
+    a.clockOffsetMs = 0
     await a.start()
-  }
-  await restart(10_000)
-  await cluster.pass(19_000)
-  expect(lamp(b)).toBe('INUSE')
-  await cluster.pass(2000)
-  expect(lamp(b)).toBeUndefined()
+    await cluster.pass(31_000)
+    expect(lamp(b)).toBeUndefined()
+  })
 
-  await restart(31_000)
-  expect(lamp(a)).toBeUndefined()
-  expect([...a.disk.keys()].filter((name) => name.includes('Custom:job'))).toEqual([])
+  test('expires without deleting a later lasting value of another server', async () => {
+    const [cluster, a, b] = await startTwo()
+    for (const key of ['desk/1', 'desk/2']) await a.node.set('shared_db', key, 'a', { ttlMs: 5000 })
+    await cluster.pass(100)
+    a.kill()
+    await b.node.set('shared_db', 'desk/2', 'b')
+    await cluster.pass(10_000)
+    await a.start()
+    await cluster.pass(10_000)
+    for (const { node } of [a, b]) {
+      expect(node.list('shared_db')).toEqual([{ key: 'desk/2', value: 'b' }])
+    }
+  })
 
-  a.clockOffsetMs = 86_400_000
-  await a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: 30_000 })
-  a.kill()
-  a.clockOffsetMs = 0
-  await a.start()
-  await cluster.pass(31_000)
-  expect(lamp(b)).toBeUndefined()
-})
-
-test('a lasting value ends too, but not the one that another server has set since', async () => {
-  const [cluster, a, b] = await startTwo()
-  for (const key of ['desk/1', 'desk/2']) await a.node.set('shared_db', key, 'a', { ttlMs: 5000 })
-  await cluster.pass(100)
-  a.kill()
-  await b.node.set('shared_db', 'desk/2', 'b')
-  await cluster.pass(10_000)
-  await a.start()
-  await cluster.pass(10_000)
-  for (const { node } of [a, b]) {
-    expect(node.list('shared_db')).toEqual([{ key: 'desk/2', value: 'b' }])
-  }
-})
-
-test('a state ends with the signal of its last set, and does not return after a restart', async () => {
-  const [cluster, a, b] = await startTwo()
-  const [first, second] = [new AbortController(), new AbortController()]
-  await a.node.set('device_state', 'Custom:job', 'INUSE', { signal: first.signal })
-  await a.node.set('device_state', 'Custom:job', 'BUSY', { signal: second.signal })
-  first.abort()
-  await cluster.pass(100)
-  expect(lamp(b)).toBe('BUSY')
-  second.abort()
-  await cluster.pass(100)
-  expect(lamp(b)).toBeUndefined()
-  await expect(
-    a.node.set('device_state', 'Custom:job', 'INUSE', { signal: first.signal }),
-  ).rejects.toMatchObject({ code: 'aborted' })
-  await a.node.set('device_state', 'Custom:job', 'INUSE', { signal: new AbortController().signal })
-  a.kill()
-  await a.start()
-  expect(lamp(a)).toBeUndefined()
-})
-
-test.each([0, -1, Number.NaN, 25 * 86_400_000])(
-  'ttlMs of %d is refused, and nothing is set',
-  async (ttlMs) => {
+  test.each([0, -1, Number.NaN, 25 * 86_400_000])('is refused if ttlMs is %d', async (ttlMs) => {
     const [, a] = await startTwo()
     await expect(
       a.node.set('device_state', 'Custom:job', 'INUSE', { ttlMs }),
     ).rejects.toMatchObject({ code: 'invalid-argument' })
     expect(lamp(a)).toBeUndefined()
-  },
-)
+  })
+})
 
-test('of a pair with one entity ID the node counts that does not stand by, without an alarm unless both work', async () => {
-  const [cluster, a, other] = await startTwo()
-  const [b] = (await cluster.add(1, {
-    channels: ['device_state', 'shared_db'],
-    entityId: entityIdOf(1),
-  })) as [VirtualServer]
-  await b.stop()
-  await a.node.set('device_state', 'Custom:job', 'INUSE')
-  await cluster.pass(5000)
-  const seen: unknown[] = []
-  other.node.addEventListener('change', ({ detail }) => seen.push(detail.after))
-  other.node.addEventListener('alarm', ({ detail }) => seen.push(detail.kind))
-  await b.start({ prepare: async () => b.node.standBy(true) })
-  await b.node.set('device_state', 'Custom:job', 'BUSY')
-  await b.node.set('shared_db', 'desk/1', 'from the standby')
-  await cluster.pass(20_000)
-  expect(seen.splice(0)).toEqual(['from the standby'])
-  for (const [active, idle, state] of [
-    [b, a, 'BUSY'],
-    [a, b, 'INUSE'],
-  ] as const) {
-    active.node.standBy(false)
-    await cluster.pass(3500)
-    idle.node.standBy(true)
+describe('a standby pair with one entity ID', () => {
+  test('shows the states of its active server, with an alarm only if both are active', async () => {
+    const [cluster, a, other] = await startTwo()
+    const [b] = (await cluster.add(1, {
+      channels: ['device_state', 'shared_db'],
+      entityId: entityIdOf(1),
+    })) as [VirtualServer]
+    await b.stop()
+    await a.node.set('device_state', 'Custom:job', 'INUSE')
+    await cluster.pass(5000)
+    const seen: unknown[] = []
+    other.node.addEventListener('change', ({ detail }) => seen.push(detail.after))
+    other.node.addEventListener('alarm', ({ detail }) => seen.push(detail.kind))
+    await b.start({ prepare: async () => b.node.standBy(true) })
+    await b.node.set('device_state', 'Custom:job', 'BUSY')
+    await b.node.set('shared_db', 'desk/1', 'from the standby')
     await cluster.pass(20_000)
-    expect(seen.splice(0)).toEqual([state])
-  }
-  b.node.standBy(false)
-  await cluster.pass(20_000)
-  expect(seen).toEqual(['BUSY', 'entity-conflict'])
+    expect(seen.splice(0)).toEqual(['from the standby'])
+    for (const [active, idle, state] of [
+      [b, a, 'BUSY'],
+      [a, b, 'INUSE'],
+    ] as const) {
+      active.node.standBy(false)
+      await cluster.pass(3500)
+      idle.node.standBy(true)
+      await cluster.pass(20_000)
+      expect(seen.splice(0)).toEqual([state])
+    }
+    b.node.standBy(false)
+    await cluster.pass(20_000)
+    expect(seen).toEqual(['BUSY', 'entity-conflict'])
+  })
 })

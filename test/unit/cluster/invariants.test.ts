@@ -1,6 +1,6 @@
 import { defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { forge, garble, uncompressed } from '../../support/hostile-member.ts'
 import { allAlive, within } from '../../support/virtual-wait.ts'
 
@@ -25,305 +25,325 @@ async function createCluster(size: number): Promise<[VirtualCluster, ...VirtualS
   return [cluster, ...cluster.servers]
 }
 
-test('invariant 1: both sides of a network that was cut agree soon after it is whole again', async () => {
-  const [cluster, a, b, c] = await createCluster(3)
-  cluster.hub.partition(['server1'])
-  await cluster.pass(15_000)
-  void a!.node.set('device_state', lamp, 'RINGING')
-  void b!.node.set('device_state', lamp, 'INUSE')
-  await cluster.pass(1000)
-  expect([a, b, c].map((server) => stateOf(server!))).toEqual(['RINGING', 'INUSE', 'INUSE'])
-  cluster.hub.heal()
-  await within(cluster, () => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'), 2000)
+describe('invariant 1: convergence', () => {
+  test('both sides of a partition agree soon after it heals', async () => {
+    const [cluster, a, b, c] = await createCluster(3)
+    cluster.hub.partition(['server1'])
+    await cluster.pass(15_000)
+    void a!.node.set('device_state', lamp, 'RINGING')
+    void b!.node.set('device_state', lamp, 'INUSE')
+    await cluster.pass(1000)
+    expect([a, b, c].map((server) => stateOf(server!))).toEqual(['RINGING', 'INUSE', 'INUSE'])
+    cluster.hub.heal()
+    await within(cluster, () => [a, b, c].every((server) => stateOf(server!) === 'RINGINUSE'), 2000)
+  })
 })
 
-test('invariant 2: the order in which reports arrive does not matter', async () => {
-  const reports = [
-    [0, 'INUSE', 1000],
-    [1, 'NOT_INUSE', 3000],
-    [2, 'BUSY', 2000],
-  ] as const
-  const results = []
-  for (const order of [reports, reports.toReversed()]) {
-    const [cluster, ...servers] = await createCluster(3)
-    for (const [index, state, time] of order) {
-      for (const device of [lamp, 'Custom:night']) {
-        void servers[index]!.node.set('device_state', device, state, { time })
+describe('invariant 2: independence of order', () => {
+  test('the same writes give the same state in either order', async () => {
+    const reports = [
+      [0, 'INUSE', 1000],
+      [1, 'NOT_INUSE', 3000],
+      [2, 'BUSY', 2000],
+    ] as const
+    const results = []
+    for (const order of [reports, reports.toReversed()]) {
+      const [cluster, ...servers] = await createCluster(3)
+      for (const [index, state, time] of order) {
+        for (const device of [lamp, 'Custom:night']) {
+          void servers[index]!.node.set('device_state', device, state, { time })
+        }
+        await cluster.pass(100)
       }
-      await cluster.pass(100)
+      results.push(servers.map((server) => [stateOf(server), stateOf(server, 'Custom:night')]))
     }
-    results.push(servers.map((server) => [stateOf(server), stateOf(server, 'Custom:night')]))
-  }
-  expect(results).toEqual([0, 1].map(() => [0, 1, 2].map(() => ['BUSY', 'NOT_INUSE'])))
+    expect(results).toEqual([0, 1].map(() => [0, 1, 2].map(() => ['BUSY', 'NOT_INUSE'])))
+  })
 })
 
-test('invariant 3: a server that lost its disk and has a wrong clock is right again by itself', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  void a!.node.set('device_state', lamp, 'INUSE')
-  await cluster.pass(100)
-  a!.kill()
-  a!.disk.clear()
-  a!.clockOffsetMs = -86_400_000
-  await a!.start()
-  void a!.node.set('device_state', lamp, 'NOT_INUSE')
-  await within(cluster, () => stateOf(b!) === 'NOT_INUSE', 2000)
-})
-
-test('invariant 3: every server can set and clear a shared toggle, whatever its clock says', async () => {
-  const [cluster, ...servers] = await createCluster(3)
-  for (const [index, server] of servers.entries()) server.clockOffsetMs = index * -3_600_000
-  for (const server of [...servers, ...servers]) {
-    for (const state of ['INUSE', 'NOT_INUSE'] as const) {
-      void server.node.set('device_state', 'Custom:night', state)
-      await cluster.pass(100)
-      expect(servers.map((each) => stateOf(each, 'Custom:night'))).toEqual([state, state, state])
-    }
-  }
-})
-
-test('invariant 4: no value of the time before a cut returns when the network is whole again', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  void a!.node.set('device_state', lamp, 'RINGING')
-  await cluster.pass(100)
-  cluster.hub.partition(['server1'])
-  await cluster.pass(10_000)
-  const record = recordOf(b!)
-  void a!.node.set('device_state', lamp, 'INUSE')
-  cluster.hub.heal()
-  await cluster.pass(5000)
-  expect(record).toEqual(['INUSE'])
-})
-
-test('invariant 4: when a server stops soon after a restart, no value of its former life returns', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  void a!.node.set('device_state', lamp, 'RINGING')
-  await cluster.pass(1000)
-  // The other node misses the end of the former life.
-  a!.kill({ power: true })
-  await a!.start()
-  void a!.node.set('device_state', lamp, 'INUSE')
-  await within(cluster, () => stateOf(b!) === 'INUSE', 1000)
-  const record = recordOf(b!)
-  await a!.stop()
-  await cluster.pass(5000)
-  expect(record).toEqual([undefined])
-})
-
-test('invariant 5: the states of a server end with it', async () => {
-  const [cluster, a, b, c] = await createCluster(3)
-  for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'INUSE')
-  await cluster.pass(100)
-  a!.kill()
-  await within(cluster, () => stateOf(c!, 'server1') === undefined, 2000)
-  b!.kill({ power: true })
-  await within(cluster, () => stateOf(c!, 'server2') === undefined, 5000)
-})
-
-test('invariant 5: no lamp stays when a server ends while a slow one catches up with it', async () => {
-  for (let endMs = 0; endMs < 1000; endMs += 100) {
+describe('invariant 3: the last write wins', () => {
+  test('after a lost disk, with a clock that is a day behind', async () => {
     const [cluster, a, b] = await createCluster(2)
-    const devices = Array.from({ length: 300 }, (_, device) => `PJSIP/${device}`)
-    for (const device of devices) void a!.node.set('device_state', device, 'INUSE')
-    await cluster.pass(100)
-    b!.workMs = 1
-    cluster.hub.loss = 1
-    for (const device of devices) void a!.node.unset('device_state', device)
-    await cluster.pass(20)
-    cluster.hub.loss = 0
     void a!.node.set('device_state', lamp, 'INUSE')
-    await cluster.pass(endMs)
+    await cluster.pass(100)
+    a!.kill()
+    a!.disk.clear()
+    a!.clockOffsetMs = -86_400_000
+    await a!.start()
+    void a!.node.set('device_state', lamp, 'NOT_INUSE')
+    await within(cluster, () => stateOf(b!) === 'NOT_INUSE', 2000)
+  })
+
+  test('when servers with different clocks toggle one switch', async () => {
+    const [cluster, ...servers] = await createCluster(3)
+    for (const [index, server] of servers.entries()) server.clockOffsetMs = index * -3_600_000
+    for (const server of [...servers, ...servers]) {
+      for (const state of ['INUSE', 'NOT_INUSE'] as const) {
+        void server.node.set('device_state', 'Custom:night', state)
+        await cluster.pass(100)
+        expect(servers.map((each) => stateOf(each, 'Custom:night'))).toEqual([state, state, state])
+      }
+    }
+  })
+})
+
+describe('invariant 4: old values never return', () => {
+  test('when a partition heals', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    void a!.node.set('device_state', lamp, 'RINGING')
+    await cluster.pass(100)
+    cluster.hub.partition(['server1'])
+    await cluster.pass(10_000)
+    const record = recordOf(b!)
+    void a!.node.set('device_state', lamp, 'INUSE')
+    cluster.hub.heal()
+    await cluster.pass(5000)
+    expect(record).toEqual(['INUSE'])
+  })
+
+  test('when a server stops soon after a restart', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    void a!.node.set('device_state', lamp, 'RINGING')
+    await cluster.pass(1000)
+    // The other node misses the end of the former life.
+    a!.kill({ power: true })
+    await a!.start()
+    void a!.node.set('device_state', lamp, 'INUSE')
+    await within(cluster, () => stateOf(b!) === 'INUSE', 1000)
+    const record = recordOf(b!)
     await a!.stop()
     await cluster.pass(5000)
-    expect(b!.node.list('device_state').length, `after ${endMs} ms`).toBe(0)
-  }
+    expect(record).toEqual([undefined])
+  })
 })
 
-test('invariant 6: a member cannot change what another one published', async () => {
-  const [cluster, victim, attacker, c] = await createCluster(3)
-  void victim!.node.set('device_state', lamp, 'RINGING')
-  await cluster.pass(100)
-  const record = recordOf(c!)
-  await cluster.letRun(forge(attacker!, victim!, lamp))
-  await cluster.pass(2000)
-  expect(record).toEqual([])
+describe('invariant 5: the entries of a dead server disappear', () => {
+  test('after a crash or a power loss', async () => {
+    const [cluster, a, b, c] = await createCluster(3)
+    for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'INUSE')
+    await cluster.pass(100)
+    a!.kill()
+    await within(cluster, () => stateOf(c!, 'server1') === undefined, 2000)
+    b!.kill({ power: true })
+    await within(cluster, () => stateOf(c!, 'server2') === undefined, 5000)
+  })
+
+  test('on a slow server that is still catching up', async () => {
+    for (let endMs = 0; endMs < 1000; endMs += 100) {
+      const [cluster, a, b] = await createCluster(2)
+      const devices = Array.from({ length: 300 }, (_, device) => `PJSIP/${device}`)
+      for (const device of devices) void a!.node.set('device_state', device, 'INUSE')
+      await cluster.pass(100)
+      b!.workMs = 1
+      cluster.hub.loss = 1
+      for (const device of devices) void a!.node.unset('device_state', device)
+      await cluster.pass(20)
+      cluster.hub.loss = 0
+      void a!.node.set('device_state', lamp, 'INUSE')
+      await cluster.pass(endMs)
+      await a!.stop()
+      await cluster.pass(5000)
+      expect(b!.node.list('device_state').length, `after ${endMs} ms`).toBe(0)
+    }
+  })
 })
 
-test('invariant 6: a new server takes no false values from a member that passes on those of others', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'RINGING')
-  await cluster.pass(100)
-  garble(b!)
-  cluster.hub.cut('server1', 'server3')
-  const [c] = await cluster.add(1)
-  await cluster.pass(5000)
-  expect([stateOf(c!, 'server1'), stateOf(c!, 'server2')]).toEqual([undefined, 'RINGING'])
-  cluster.hub.heal()
-  await within(cluster, () => stateOf(c!, 'server1') === 'RINGING', 12_000)
+describe('invariant 6: only the author changes its entries', () => {
+  test('a forged message is ignored', async () => {
+    const [cluster, victim, attacker, c] = await createCluster(3)
+    void victim!.node.set('device_state', lamp, 'RINGING')
+    await cluster.pass(100)
+    const record = recordOf(c!)
+    await cluster.letRun(forge(attacker!, victim!, lamp))
+    await cluster.pass(2000)
+    expect(record).toEqual([])
+  })
+
+  test('values that a relay has altered are ignored', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    for (const server of [a!, b!]) void server.node.set('device_state', server.name, 'RINGING')
+    await cluster.pass(100)
+    garble(b!)
+    cluster.hub.cut('server1', 'server3')
+    const [c] = await cluster.add(1)
+    await cluster.pass(5000)
+    expect([stateOf(c!, 'server1'), stateOf(c!, 'server2')]).toEqual([undefined, 'RINGING'])
+    cluster.hub.heal()
+    await within(cluster, () => stateOf(c!, 'server1') === 'RINGING', 12_000)
+  })
 })
 
-test('invariant 7: old values take no memory, and new servers do not get them', async () => {
-  const [cluster, a] = await createCluster(1)
-  for (let change = 0; change < 20_000; change += 1) {
-    void a!.node.set(
-      'device_state',
-      `PJSIP/${change % 100}`,
-      change % 3 === 0 ? 'INUSE' : 'NOT_INUSE',
+describe('invariant 7: memory follows the live entries', () => {
+  test('overwritten values are not sent to a new server', async () => {
+    const [cluster, a] = await createCluster(1)
+    for (let change = 0; change < 20_000; change += 1) {
+      void a!.node.set(
+        'device_state',
+        `PJSIP/${change % 100}`,
+        change % 3 === 0 ? 'INUSE' : 'NOT_INUSE',
+      )
+      if (change % 50 === 0) await cluster.pass(5)
+    }
+    const [b] = await cluster.add(1)
+    await cluster.pass(1000)
+    expect(b!.node.list('device_state')).toHaveLength(100)
+    expect(b!.node.stats()['bytes_in']).toBeLessThan(50_000)
+  })
+
+  test('removed keys are not sent to a new server', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    for (let call = 0; call < 20_000; call += 1) {
+      void a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE')
+      if (call >= 10) void a!.node.unset('device_state', `AudioSocket/${call - 10}`)
+      if (call % 50 === 0) await cluster.pass(5)
+    }
+    cluster.hub.cut('server1', 'server3')
+    const [c] = await cluster.add(1)
+    await cluster.pass(3000)
+    for (const server of [b!, c!]) expect(server.node.list('device_state')).toHaveLength(10)
+    expect(c!.node.stats()['bytes_in']).toBeLessThan(50_000)
+  })
+})
+
+describe('invariant 8: an acknowledged write arrives', () => {
+  test('across several compactions', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    for (let device = 0; device < 500; device += 1) {
+      void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+    }
+    const record = recordOf(b!)
+    // These are enough changes for several compactions. With one time, each value is equal to an
+    // earlier one.
+    const states = Array.from({ length: 3000 }, (_, change) =>
+      change % 2 === 0 ? 'INUSE' : undefined,
     )
-    if (change % 50 === 0) await cluster.pass(5)
-  }
-  const [b] = await cluster.add(1)
-  await cluster.pass(1000)
-  expect(b!.node.list('device_state')).toHaveLength(100)
-  expect(b!.node.stats()['bytes_in']).toBeLessThan(50_000)
-})
-
-test('invariant 7: names that come and go take no memory, and new servers do not get them', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  for (let call = 0; call < 20_000; call += 1) {
-    void a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE')
-    if (call >= 10) void a!.node.unset('device_state', `AudioSocket/${call - 10}`)
-    if (call % 50 === 0) await cluster.pass(5)
-  }
-  cluster.hub.cut('server1', 'server3')
-  const [c] = await cluster.add(1)
-  await cluster.pass(3000)
-  for (const server of [b!, c!]) expect(server.node.list('device_state')).toHaveLength(10)
-  expect(c!.node.stats()['bytes_in']).toBeLessThan(50_000)
-})
-
-test('invariant 8: no lamp of a large server sticks while it goes on and off for long', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  for (let device = 0; device < 500; device += 1) {
-    void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
-  }
-  const record = recordOf(b!)
-  // These are enough changes for several compactions. With one time, each value is equal to an
-  // earlier one.
-  const states = Array.from({ length: 3000 }, (_, change) =>
-    change % 2 === 0 ? 'INUSE' : undefined,
-  )
-  for (const state of states) {
-    void (state === undefined
-      ? a!.node.unset('device_state', lamp)
-      : a!.node.set('device_state', lamp, state, { time: 1 }))
-    await cluster.pass(20)
-  }
-  expect(record.length).toBe(states.length)
-})
-
-test('invariant 8: slow new servers get all lamps of a large and busy one', async () => {
-  const [cluster, a] = await createCluster(1)
-  let change = 0
-  const work = async (rounds: number): Promise<void> => {
-    for (let round = 0; round < rounds; round += 1) {
-      for (let count = 0; count < 5; count += 1) {
-        void a!.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
-      }
+    for (const state of states) {
+      void (state === undefined
+        ? a!.node.unset('device_state', lamp)
+        : a!.node.set('device_state', lamp, state, { time: 1 }))
       await cluster.pass(20)
     }
-  }
-  for (let device = 0; device < 1000; device += 1) {
-    void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
-  }
-  // Some of them join during a compaction.
-  for (let start = 0; start < 30; start += 1) {
-    const [b] = await cluster.add(1)
-    b!.workMs = 0.1
-    await work(53)
-    expect(b!.node.list('device_state').length).toBe(1000)
-    await b!.stop()
-  }
-})
-
-test('invariant 8: a thousand of the largest values arrive, and later changes too', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const notes = defineChannel({
-    name: 'notes',
-    value: (value): value is string => typeof value === 'string',
+    expect(record.length).toBe(states.length)
   })
-  const [a, b] = await cluster.add(2, { channels: [notes] })
-  for (let number = 0; number < 1000; number += 1) {
-    void a!.node.set(notes, `${number}`, '語'.repeat(4094))
-  }
-  void a!.node.set(notes, 'last', 'arrived')
-  await within(cluster, () => b!.node.get(notes, 'last') === 'arrived', 5000, 100)
-  // Libp2p accepts parts of up to 4 MiB.
-  const { onRequest } = a!.network.handlers!
-  const sizes: number[] = []
-  a!.network.handlers = {
-    ...a!.network.handlers!,
-    *onRequest(peer, question) {
-      for (const part of onRequest(peer, uncompressed(question))) {
-        sizes.push(part.length)
-        yield part
+
+  test('on slow servers that join during a compaction', async () => {
+    const [cluster, a] = await createCluster(1)
+    let change = 0
+    const work = async (rounds: number): Promise<void> => {
+      for (let round = 0; round < rounds; round += 1) {
+        for (let count = 0; count < 5; count += 1) {
+          void a!.node.set('device_state', `PJSIP/${(change += 1) % 5}`, 'INUSE')
+        }
+        await cluster.pass(20)
       }
-    },
-  }
-  cluster.hub.cut('server2', 'server3')
-  const [c] = await cluster.add(1, { channels: [notes] })
-  await within(cluster, () => c!.node.list(notes).length === 1001, 10_000, 100)
-  expect(Math.max(...sizes)).toBeLessThan(1024 * 1024)
-})
-
-test('invariant 8: an acknowledged value of a Custom device survives the end of its process', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  await a!.node.set('device_state', 'Custom:door', 'INUSE')
-  a!.kill()
-  await cluster.pass(3000)
-  expect(stateOf(b!, 'Custom:door')).toBeUndefined()
-  await a!.start()
-  await within(cluster, () => stateOf(b!, 'Custom:door') === 'INUSE', 1000)
-})
-
-test('invariant 8: servers without a direct connection see each value in order', async () => {
-  const [cluster, a, , c] = await createCluster(3)
-  cluster.hub.cut('server1', 'server3')
-  await cluster.pass(10_000)
-  const record = recordOf(c!)
-  const states = ['RINGING', 'INUSE', 'ONHOLD', 'NOT_INUSE'] as const
-  for (const state of states) void a!.node.set('device_state', lamp, state)
-  await cluster.pass(500)
-  expect(record).toEqual(states)
-})
-
-test('invariant 9: a server that was suspended or is overloaded accuses no healthy one', async () => {
-  const [cluster, a, b, c] = await createCluster(3)
-  const accused: string[] = []
-  for (const { node } of [a!, b!, c!]) {
-    node.addEventListener(
-      'member',
-      ({ detail }) => void (detail.to === 'dead' && accused.push(detail.name)),
-    )
-  }
-  // At this moment it waits for a sign of life of another one.
-  cluster.hub.pause('server2')
-  await within(cluster, () => a!.node.members().some(({ status }) => status === 'suspect'), 5000)
-  cluster.hub.pause('server1')
-  cluster.hub.resume('server2')
-  await cluster.pass(300_000)
-  expect(accused.splice(0)).toEqual(['server1', 'server1'])
-  cluster.hub.resume('server1')
-  a!.workMs = 5
-  await cluster.pass(10_000)
-  expect(accused).toEqual([])
-  expect(a!.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
-})
-
-test('invariant 10: a planned restart changes no lamp on other servers', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  const report = async (): Promise<void> => {
-    for (let device = 0; device < 3000; device += 1) {
-      void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
     }
-  }
-  await report()
-  await cluster.pass(1000)
-  let changes = 0
-  b!.node.addEventListener('change', () => void (changes += 1))
-  await a!.stop({ returnMs: 5000 })
-  await cluster.pass(3000)
-  await a!.start({ prepare: report })
-  await cluster.pass(10_000)
-  expect(changes).toBe(0)
-  expect(b!.node.list('device_state')).toHaveLength(3000)
+    for (let device = 0; device < 1000; device += 1) {
+      void a!.node.set('device_state', `PJSIP/${device}`, 'NOT_INUSE')
+    }
+    // Some of them join during a compaction.
+    for (let start = 0; start < 30; start += 1) {
+      const [b] = await cluster.add(1)
+      b!.workMs = 0.1
+      await work(53)
+      expect(b!.node.list('device_state').length).toBe(1000)
+      await b!.stop()
+    }
+  })
+
+  test('behind a thousand values of the largest size', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const notes = defineChannel({
+      name: 'notes',
+      value: (value): value is string => typeof value === 'string',
+    })
+    const [a, b] = await cluster.add(2, { channels: [notes] })
+    for (let number = 0; number < 1000; number += 1) {
+      void a!.node.set(notes, `${number}`, '語'.repeat(4094))
+    }
+    void a!.node.set(notes, 'last', 'arrived')
+    await within(cluster, () => b!.node.get(notes, 'last') === 'arrived', 5000, 100)
+    // Libp2p accepts parts of up to 4 MiB.
+    const { onRequest } = a!.network.handlers!
+    const sizes: number[] = []
+    a!.network.handlers = {
+      ...a!.network.handlers!,
+      *onRequest(peer, question) {
+        for (const part of onRequest(peer, uncompressed(question))) {
+          sizes.push(part.length)
+          yield part
+        }
+      },
+    }
+    cluster.hub.cut('server2', 'server3')
+    const [c] = await cluster.add(1, { channels: [notes] })
+    await within(cluster, () => c!.node.list(notes).length === 1001, 10_000, 100)
+    expect(Math.max(...sizes)).toBeLessThan(1024 * 1024)
+  })
+
+  test('again after a crash, for a Custom: device', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    await a!.node.set('device_state', 'Custom:door', 'INUSE')
+    a!.kill()
+    await cluster.pass(3000)
+    expect(stateOf(b!, 'Custom:door')).toBeUndefined()
+    await a!.start()
+    await within(cluster, () => stateOf(b!, 'Custom:door') === 'INUSE', 1000)
+  })
+
+  test('in order, without a direct connection', async () => {
+    const [cluster, a, , c] = await createCluster(3)
+    cluster.hub.cut('server1', 'server3')
+    await cluster.pass(10_000)
+    const record = recordOf(c!)
+    const states = ['RINGING', 'INUSE', 'ONHOLD', 'NOT_INUSE'] as const
+    for (const state of states) void a!.node.set('device_state', lamp, state)
+    await cluster.pass(500)
+    expect(record).toEqual(states)
+  })
+})
+
+describe('invariant 9: a stall causes no false verdict', () => {
+  test('a suspended or overloaded server declares no healthy one dead', async () => {
+    const [cluster, a, b, c] = await createCluster(3)
+    const accused: string[] = []
+    for (const { node } of [a!, b!, c!]) {
+      node.addEventListener(
+        'member',
+        ({ detail }) => void (detail.to === 'dead' && accused.push(detail.name)),
+      )
+    }
+    // At this moment it waits for a sign of life of another one.
+    cluster.hub.pause('server2')
+    await within(cluster, () => a!.node.members().some(({ status }) => status === 'suspect'), 5000)
+    cluster.hub.pause('server1')
+    cluster.hub.resume('server2')
+    await cluster.pass(300_000)
+    expect(accused.splice(0)).toEqual(['server1', 'server1'])
+    cluster.hub.resume('server1')
+    a!.workMs = 5
+    await cluster.pass(10_000)
+    expect(accused).toEqual([])
+    expect(a!.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
+  })
+})
+
+describe('invariant 10: no flicker', () => {
+  test('a planned restart changes no state on other servers', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    const report = async (): Promise<void> => {
+      for (let device = 0; device < 3000; device += 1) {
+        void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
+      }
+    }
+    await report()
+    await cluster.pass(1000)
+    let changes = 0
+    b!.node.addEventListener('change', () => void (changes += 1))
+    await a!.stop({ returnMs: 5000 })
+    await cluster.pass(3000)
+    await a!.start({ prepare: report })
+    await cluster.pass(10_000)
+    expect(changes).toBe(0)
+    expect(b!.node.list('device_state')).toHaveLength(3000)
+  })
 })

@@ -1,6 +1,6 @@
 /** Calls that overlap with the start or the stop of a node. */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { allAlive } from '../../support/virtual-wait.ts'
 
 const never = (): Promise<void> => new Promise(() => {})
@@ -17,81 +17,88 @@ async function startPair(): Promise<[VirtualCluster, VirtualServer, VirtualServe
   return [cluster, a!, b!]
 }
 
-test.for([
-  [0, 'not-running', undefined],
-  [1000, 'resolved', 'INUSE'],
-] as const)(
-  'a value that is set during a stop with a hand-over of %d ms is rejected, or arrives',
-  async ([handOverMs, outcome, value]) => {
-    const [cluster, { node }, other] = await startPair()
-    const stopped = node.stop({ handOverMs })
-    const set = outcomeOf(node.set('device_state', 'Custom:late', 'INUSE'))
+describe('a node that stops', () => {
+  test.for([
+    [0, 'not-running', undefined],
+    [1000, 'resolved', 'INUSE'],
+  ] as const)(
+    'rejects or delivers a concurrent write, with a hand-over of %d ms',
+    async ([handOverMs, outcome, value]) => {
+      const [cluster, { node }, other] = await startPair()
+      const stopped = node.stop({ handOverMs })
+      const set = outcomeOf(node.set('device_state', 'Custom:late', 'INUSE'))
+      await cluster.letRun(stopped)
+      await cluster.pass(1000)
+      expect([await set, other.node.get('device_state', 'Custom:late')]).toEqual([outcome, value])
+    },
+  )
+
+  test('ends a late unset and a late watch without effect', async () => {
+    const [cluster, { node }] = await startPair()
+    await node.set('device_state', 'Custom:night', 'INUSE')
+    const stopped = node.stop()
+    const [unset, watched] = [node.unset('device_state', 'Custom:night'), node.watch().next()]
     await cluster.letRun(stopped)
-    await cluster.pass(1000)
-    expect([await set, other.node.get('device_state', 'Custom:late')]).toEqual([outcome, value])
-  },
-)
+    expect(await unset).toBe(false)
+    expect(await watched).toMatchObject({ done: true })
+  })
 
-test('a node that has left unsets no lasting value, and a watch that begins then ends', async () => {
-  const [cluster, { node }] = await startPair()
-  await node.set('device_state', 'Custom:night', 'INUSE')
-  const stopped = node.stop()
-  const [unset, watched] = [node.unset('device_state', 'Custom:night'), node.watch().next()]
-  await cluster.letRun(stopped)
-  expect(await unset).toBe(false)
-  expect(await watched).toMatchObject({ done: true })
-})
+  test('rejects a running measurement of round trips', async () => {
+    const [cluster, server] = await startPair()
+    const outcome = outcomeOf(server.node.roundTrips({ changes: 1000 }))
+    await cluster.pass(20)
+    await server.stop()
+    expect(await cluster.letRun(outcome)).toBe('not-running')
+  })
 
-test('a measurement ends with its node', async () => {
-  const [cluster, server] = await startPair()
-  const outcome = outcomeOf(server.node.roundTrips({ changes: 1000 }))
-  await cluster.pass(20)
-  await server.stop()
-  expect(await cluster.letRun(outcome)).toBe('not-running')
-})
-
-test.for(['the signal', 'stop'])(
-  '%s ends a start whose prepare waits, and the node can start again',
-  async (cause) => {
+  test('lets a short prepare finish', async () => {
     const [cluster, server] = await startPair()
     await server.stop()
-    const [{ node }, abort, outcomes] = [server, new AbortController(), [] as unknown[]]
-    void outcomeOf(node.start({ signal: abort.signal, prepare: never })).then((outcome) =>
-      outcomes.push(outcome),
-    )
-    await cluster.pass(100)
-    if (cause === 'the signal') abort.abort()
-    else void node.stop()
-    await cluster.pass(1000)
-    expect([outcomes, node.status]).toEqual([['aborted'], 'stopped'])
-    await cluster.letRun(node.start())
-    expect(node.status).toBe('running')
-  },
-)
+    const { node } = server
+    const calls = [
+      node.start({ prepare: () => new Promise((resolve) => cluster.clock.after(100, resolve)) }),
+      node.stop(),
+    ]
+    expect(await cluster.letRun(Promise.all(calls.map(outcomeOf)))).toEqual([
+      'resolved',
+      'resolved',
+    ])
+  })
 
-test('a stop lets a short prepare end', async () => {
-  const [cluster, server] = await startPair()
-  await server.stop()
-  const { node } = server
-  const calls = [
-    node.start({ prepare: () => new Promise((resolve) => cluster.clock.after(100, resolve)) }),
-    node.stop(),
-  ]
-  expect(await cluster.letRun(Promise.all(calls.map(outcomeOf)))).toEqual(['resolved', 'resolved'])
+  test('has the status stopped even if its network fails to close', async () => {
+    const [, { node, network }] = await startPair()
+    network.stop = () => Promise.reject(new Error('EIO'))
+    await expect(node.stop()).rejects.toThrow('EIO')
+    expect(node.status).toBe('stopped')
+  })
 })
 
-test('a node whose network fails to close has stopped all the same', async () => {
-  const [, { node, network }] = await startPair()
-  network.stop = () => Promise.reject(new Error('EIO'))
-  await expect(node.stop()).rejects.toThrow('EIO')
-  expect(node.status).toBe('stopped')
-})
+describe('a node that starts', () => {
+  test.for(['the signal', 'stop'])(
+    'can start again after %s has aborted a pending prepare',
+    async (cause) => {
+      const [cluster, server] = await startPair()
+      await server.stop()
+      const [{ node }, abort, outcomes] = [server, new AbortController(), [] as unknown[]]
+      void outcomeOf(node.start({ signal: abort.signal, prepare: never })).then((outcome) =>
+        outcomes.push(outcome),
+      )
+      await cluster.pass(100)
+      if (cause === 'the signal') abort.abort()
+      else void node.stop()
+      await cluster.pass(1000)
+      expect([outcomes, node.status]).toEqual([['aborted'], 'stopped'])
+      await cluster.letRun(node.start())
+      expect(node.status).toBe('running')
+    },
+  )
 
-test('a log that cannot be written does not stop a node', async () => {
-  const full = (): never => {
-    throw new Error('ENOSPC')
-  }
-  const cluster = new VirtualCluster({ seed: 1 })
-  await cluster.add(2, { log: { error: full, warn: full, info: full, debug: full } })
-  await allAlive(cluster)
+  test('joins although its logger throws', async () => {
+    const full = (): never => {
+      throw new Error('ENOSPC')
+    }
+    const cluster = new VirtualCluster({ seed: 1 })
+    await cluster.add(2, { log: { error: full, warn: full, info: full, debug: full } })
+    await allAlive(cluster)
+  })
 })

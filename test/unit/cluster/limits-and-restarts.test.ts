@@ -1,385 +1,404 @@
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { pause } from '../../../src/cluster/environment.ts'
 import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import type { Storage } from '../../../src/cluster/storage/storage.ts'
 import { allAlive, within } from '../../support/virtual-wait.ts'
 
-test('two servers with one entity ID are named on all servers within 5 s, and the lamps do not flicker', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, , c] = await cluster.add(3)
-  await cluster.settle()
-  void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
-  await cluster.pass(100)
-  const record: unknown[] = []
-  c!.node.addEventListener('change', ({ detail }) => record.push(detail.after))
-  const [copy] = await cluster.add(1, { entityId: entityIdOf(1) })
-  void copy!.node.set('device_state', 'PJSIP/alice', 'RINGING')
-  await cluster.pass(5000)
-  for (const { node } of cluster.servers) {
-    const report = await cluster.letRun(node.check())
-    expect(report.alarms.join()).toMatch(/server4.* and server1.* Only the states of server4/)
-    expect(
-      node
-        .members()
-        .filter(({ alarms }) => alarms.length > 0)
-        .map(({ name }) => name)
-        .sort(),
-    ).toEqual(['server1', 'server4'])
-  }
-  await cluster.pass(60_000)
-  expect(record).toEqual(['RINGING'])
-})
-
-test('at the limit the newest names of the server with the most entries are refused, and everything else stays', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = await cluster.add(2, { entriesMax: 50 })
-  await cluster.settle()
-  let refused = 0
-  for (let call = 0; call < 80; call += 1) {
-    await a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE').catch(() => (refused += 1))
-  }
-  await cluster.pass(2000)
-  expect(refused).toBe(35)
-  // Known devices can still change, and other servers can add new ones.
-  await a!.node.set('device_state', 'AudioSocket/0', 'RINGING')
-  await b!.node.set('device_state', 'PJSIP/alice', 'INUSE')
-  await cluster.pass(2000)
-  for (const { node } of [a!, b!]) {
-    expect(node.list('device_state')).toHaveLength(46)
-    expect(node.get('device_state', 'AudioSocket/0')).toBe('RINGING')
-    expect((await cluster.letRun(node.check())).alarms.join()).toMatch(
-      /^server1 .*cannot add names/,
-    )
-  }
-  expect((await cluster.letRun(a!.node.check())).alarms.join()).toContain('such as AudioSocket/45')
-})
-
-test('a server with more entries than another one stores is ignored there and named until it has fewer', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a] = await cluster.add(1)
-  const [b] = await cluster.add(1, { entriesMax: 50 })
-  await cluster.settle()
-  const report = (count: number): void => {
-    for (let device = 0; device < 80; device += 1) {
-      if (device < count) void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
-      else void a!.node.unset('device_state', `PJSIP/${device}`)
+describe('a restart', () => {
+  test('of the head office keeps the states that it relays between branches', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [office, ...sites] = await cluster.add(6)
+    for (const { name } of sites) {
+      for (const other of sites) if (other.name !== name) cluster.hub.cut(name, other.name)
     }
-  }
-  for (const [count, shown] of [
-    [40, 40],
-    [80, 0],
-    [20, 20],
-  ] as const) {
-    report(count)
-    await cluster.pass(3000)
-    expect(b!.node.list('device_state')).toHaveLength(shown)
-    expect(b!.node.stats()['alarms']).toBe(shown === 0 ? 1 : 0)
-  }
-})
+    await cluster.settle(30_000)
+    for (const { node, name } of sites) void node.set('device_state', `PJSIP/${name}`, 'INUSE')
+    await cluster.pass(10_000)
+    const lost: unknown[] = []
+    for (const { node } of sites) node.addEventListener('change', ({ detail }) => lost.push(detail))
+    await cluster.letRun(office!.stop({ returnMs: 10_000 }))
+    await cluster.pass(1000)
+    await office!.start()
+    await cluster.pass(10_000)
+    expect(lost).toEqual([])
+    for (const { node } of sites) expect(node.list('device_state')).toHaveLength(sites.length)
+  })
 
-test('a server that gets another entity ID takes its entries along', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = await cluster.add(2)
-  await cluster.settle()
-  void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
-  await cluster.pass(100)
-  const entries: unknown[] = []
-  b!.node.addEventListener('entry', ({ detail }) => entries.push([detail.entity, detail.value]))
-  await a!.node.useEntity('02:00:00:00:99:99')
-  await cluster.pass(1000)
-  expect(entries).toEqual([
-    [entityIdOf(1), undefined],
-    ['02:00:00:00:99:99', 'INUSE'],
-  ])
-})
-
-test('sites that reach only the head office keep the lamps of each other while its server restarts', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [office, ...sites] = await cluster.add(6)
-  for (const { name } of sites) {
-    for (const other of sites) if (other.name !== name) cluster.hub.cut(name, other.name)
-  }
-  await cluster.settle(30_000)
-  for (const { node, name } of sites) void node.set('device_state', `PJSIP/${name}`, 'INUSE')
-  await cluster.pass(10_000)
-  const lost: unknown[] = []
-  for (const { node } of sites) node.addEventListener('change', ({ detail }) => lost.push(detail))
-  await cluster.letRun(office!.stop({ returnMs: 10_000 }))
-  await cluster.pass(1000)
-  await office!.start()
-  await cluster.pass(10_000)
-  expect(lost).toEqual([])
-  for (const { node } of sites) expect(node.list('device_state')).toHaveLength(sites.length)
-})
-
-test('the states from before a reboot do not return when the next run stops, and one of its last changes is lost', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = await cluster.add(2)
-  await cluster.settle()
-  const record: unknown[] = []
-  b!.node.addEventListener('change', ({ detail }) => record.push(detail.after))
-  void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
-  await cluster.pass(100)
-  a!.kill({ power: true })
-  await a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
-  await cluster.until(() => record.length === 2, 2000)
-  vi.spyOn(a!.network, 'publish').mockImplementationOnce(() => {})
-  void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
-  await cluster.pass(50)
-  await a!.stop()
-  await cluster.pass(10_000)
-  expect(record).toEqual(['INUSE', 'NOT_INUSE', undefined])
-})
-
-test('a machine that is set back to a snapshot with its memory is heard again at once', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b, c] = await cluster.add(3)
-  await cluster.settle()
-  for (let change = 0; change < 200; change += 1) {
-    void a!.node.set('device_state', `PJSIP/${change % 7}`, change % 2 === 0 ? 'INUSE' : 'RINGING')
-    await cluster.pass(100)
-  }
-  // The node has the same key as before, and knows nothing of what it published since.
-  a!.kill()
-  await cluster.pass(1000)
-  a!.isSetBack = true
-  await a!.start()
-  void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
-  const isRight = ({ node }: VirtualServer): boolean =>
-    node.list('device_state').length === 1 && node.get('device_state', 'PJSIP/alice') === 'INUSE'
-  await within(cluster, () => [b!, c!].every(isRight), 3000)
-  void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
-  await cluster.pass(100)
-  expect([b!, c!].map(({ node }) => node.get('device_state', 'PJSIP/alice'))).toEqual([
-    'RINGING',
-    'RINGING',
-  ])
-  expect(b!.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
-})
-
-test.each(['before', 'after'])(
-  'a new server that gets an old copy %s it meets a machine that was set back shows no old value',
-  async (when) => {
+  test('does not bring old states back when the next run stops after a lost message', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     await cluster.settle()
-    for (let change = 0; change < 200; change += 1) {
-      void a!.node.set('device_state', 'PJSIP/alice', change % 2 === 0 ? 'INUSE' : 'RINGING')
-      await cluster.pass(100)
-    }
-    await cluster.pass(2000)
-    // For the second server the old feed still counts when it continues.
-    cluster.hub.pause(b!.name)
-    cluster.hub.cut(a!.name, b!.name)
+    const record: unknown[] = []
+    b!.node.addEventListener('change', ({ detail }) => record.push(detail.after))
+    void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(100)
     a!.kill({ power: true })
-    a!.isSetBack = true
-    const setBack = (): Promise<void> =>
-      a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
-    const [c] = await cluster.add(1)
-    const shown: unknown[] = []
-    c!.node.addEventListener('change', ({ detail }) => shown.push(detail.after))
-    if (when === 'after') await setBack()
-    await cluster.pass(3000)
-    cluster.hub.resume(b!.name)
+    await a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
+    await cluster.until(() => record.length === 2, 2000)
+    vi.spyOn(a!.network, 'publish').mockImplementationOnce(() => {})
+    void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
+    await cluster.pass(50)
+    await a!.stop()
     await cluster.pass(10_000)
-    if (when === 'before') await setBack()
-    await cluster.pass(10_000)
-    expect(shown).toEqual(['NOT_INUSE'])
-    expect(b!.node.get('device_state', 'PJSIP/alice')).toBe('NOT_INUSE')
-  },
-)
-
-test('a server whose clock is wrong is named', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = await cluster.add(2)
-  a!.clockOffsetMs = 600_000
-  await cluster.settle()
-  await cluster.pass(10_000)
-  const { alarms } = await cluster.letRun(b!.node.check())
-  expect(alarms.join()).toMatch(
-    /^The clock of server1 .*is 10 minutes ahead of that of this server/,
-  )
-  a!.clockOffsetMs = 1000
-  expect((await cluster.letRun(b!.node.check())).alarms).toEqual([])
-})
-
-test('a node can take another entity ID while the disk is full, and writes it when there is room', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const disk = new Map<string, unknown>()
-  let isFull = false
-  const refused = new Map<string, unknown>()
-  const write = async (name: string, value: unknown): Promise<void> => {
-    refused.set(name, value)
-    if (isFull) throw new Error('no space left on device')
-    for (const each of refused) disk.set(...each)
-    refused.clear()
-  }
-  const storage = async (): Promise<Storage> => ({
-    read: async () => new Map(),
-    write,
-    close: async () => {},
+    expect(record).toEqual(['INUSE', 'NOT_INUSE', undefined])
   })
-  const [a] = await cluster.add(1, { entityId: undefined, storage, mdns: false })
-  isFull = true
-  await a!.node.useEntity('02:00:00:00:99:99')
-  await cluster.pass(2000)
-  expect(a!.node.entity).toBe('02:00:00:00:99:99')
-  expect((await cluster.letRun(a!.node.check())).alarms.join()).toContain('no space left')
-  isFull = false
-  await cluster.pass(3000)
-  expect((await cluster.letRun(a!.node.check())).alarms).toEqual([])
-  expect(disk.get('entity')).toBe('02:00:00:00:99:99')
 })
 
-test('at the limit a server keeps its lamps when it fills its share, or returns from a cut with more', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b, c] = await cluster.add(3, { entriesMax: 100, latestDevices: ['Custom:night'] })
-  await cluster.settle()
-  const fill = async ({ name, node }: VirtualServer): Promise<void> => {
-    for (let device = 0; device < 200; device += 1) {
-      await node.set('device_state', `PJSIP/${name}-${device}`, 'INUSE').catch(() => {})
-    }
-    await cluster.pass(2000)
-  }
-  const shown = (): number[] =>
-    [a!, b!].map(({ name }) => c!.node.list('device_state', `PJSIP/${name}-*`).length)
-  await fill(a!)
-  await fill(b!)
-  expect(shown()).toEqual([90, 30])
-  cluster.hub.partition(['server2'])
-  await cluster.pass(10_000)
-  await fill(b!)
-  cluster.hub.heal()
-  await cluster.pass(5000)
-  expect(shown()).toEqual([90, 90])
-  // A night switch that the cluster has is no new name.
-  await c!.node.set('device_state', 'Custom:night', 'INUSE')
-  await cluster.pass(100)
-  await a!.node.set('device_state', 'Custom:night', 'NOT_INUSE')
-  await cluster.pass(100)
-  expect(c!.node.get('device_state', 'Custom:night')).toBe('NOT_INUSE')
-})
-
-test('servers with a higher limit cannot fill the memory of another one together, and a small one stays', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [small, ...large] = await cluster.add(6)
-  const [reader] = await cluster.add(1, { entriesMax: 50 })
-  await cluster.settle()
-  for (const { name, node } of large) {
-    for (let device = 0; device < 50; device += 1) {
-      void node.set('device_state', `${name}/${device}`, 'INUSE')
-    }
-  }
-  await cluster.pass(3000)
-  void small!.node.set('device_state', 'PJSIP/alice', 'INUSE')
-  await cluster.pass(3000)
-  expect(reader!.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
-  expect(reader!.node.list('device_state')).toHaveLength(51)
-})
-
-test('a server whose lamps change all the time still raises alarms', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b] = await cluster.add(2)
-  await cluster.settle()
-  await cluster.pass(1000)
-  const alarms: string[] = []
-  a!.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
-  b!.clockOffsetMs = 600_000
-  for (let change = 0; change < 40; change += 1) {
-    void a!.node.set('device_state', 'PJSIP/alice', change % 2 === 0 ? 'INUSE' : 'RINGING')
-    await cluster.pass(250)
-  }
-  expect(alarms).toEqual(['clock-differs'])
-})
-
-test.each([0, 1, 2, 3])(
-  'a machine that is set back leaves no lamp on a server that knew %i more changes than the others',
-  async (count) => {
+describe('an entity ID', () => {
+  test('that two servers use is reported everywhere within 5 s, without flicker', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, , c] = await cluster.add(3)
     await cluster.settle()
-    const change = async (from: number, to: number): Promise<void> => {
-      for (let device = from; device < to; device += 1) {
-        void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
-        await cluster.pass(20)
+    void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(100)
+    const record: unknown[] = []
+    c!.node.addEventListener('change', ({ detail }) => record.push(detail.after))
+    const [copy] = await cluster.add(1, { entityId: entityIdOf(1) })
+    void copy!.node.set('device_state', 'PJSIP/alice', 'RINGING')
+    await cluster.pass(5000)
+    for (const { node } of cluster.servers) {
+      const report = await cluster.letRun(node.check())
+      expect(report.alarms.join()).toMatch(/server4.* and server1.* Only the states of server4/)
+      expect(
+        node
+          .members()
+          .filter(({ alarms }) => alarms.length > 0)
+          .map(({ name }) => name)
+          .sort(),
+      ).toEqual(['server1', 'server4'])
+    }
+    await cluster.pass(60_000)
+    expect(record).toEqual(['RINGING'])
+  })
+
+  test('that changes takes the entries of its server along', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b] = await cluster.add(2)
+    await cluster.settle()
+    void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(100)
+    const entries: unknown[] = []
+    b!.node.addEventListener('entry', ({ detail }) => entries.push([detail.entity, detail.value]))
+    await a!.node.useEntity('02:00:00:00:99:99')
+    await cluster.pass(1000)
+    expect(entries).toEqual([
+      [entityIdOf(1), undefined],
+      ['02:00:00:00:99:99', 'INUSE'],
+    ])
+  })
+
+  test('that changes on a full disk is persisted once there is space', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const disk = new Map<string, unknown>()
+    let isFull = false
+    const refused = new Map<string, unknown>()
+    const write = async (name: string, value: unknown): Promise<void> => {
+      refused.set(name, value)
+      if (isFull) throw new Error('no space left on device')
+      for (const each of refused) disk.set(...each)
+      refused.clear()
+    }
+    const storage = async (): Promise<Storage> => ({
+      read: async () => new Map(),
+      write,
+      close: async () => {},
+    })
+    const [a] = await cluster.add(1, { entityId: undefined, storage, mdns: false })
+    isFull = true
+    await a!.node.useEntity('02:00:00:00:99:99')
+    await cluster.pass(2000)
+    expect(a!.node.entity).toBe('02:00:00:00:99:99')
+    expect((await cluster.letRun(a!.node.check())).alarms.join()).toContain('no space left')
+    isFull = false
+    await cluster.pass(3000)
+    expect((await cluster.letRun(a!.node.check())).alarms).toEqual([])
+    expect(disk.get('entity')).toBe('02:00:00:00:99:99')
+  })
+})
+
+describe('the entry limit', () => {
+  test('refuses only new keys of the server with the most entries', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b] = await cluster.add(2, { entriesMax: 50 })
+    await cluster.settle()
+    let refused = 0
+    for (let call = 0; call < 80; call += 1) {
+      await a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE').catch(() => (refused += 1))
+    }
+    await cluster.pass(2000)
+    expect(refused).toBe(35)
+    // Known devices can still change, and other servers can add new ones.
+    await a!.node.set('device_state', 'AudioSocket/0', 'RINGING')
+    await b!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(2000)
+    for (const { node } of [a!, b!]) {
+      expect(node.list('device_state')).toHaveLength(46)
+      expect(node.get('device_state', 'AudioSocket/0')).toBe('RINGING')
+      expect((await cluster.letRun(node.check())).alarms.join()).toMatch(
+        /^server1 .*cannot add names/,
+      )
+    }
+    expect((await cluster.letRun(a!.node.check())).alarms.join()).toContain(
+      'such as AudioSocket/45',
+    )
+  })
+
+  test('ignores a server that exceeds it, with an alarm, until it has fewer entries', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a] = await cluster.add(1)
+    const [b] = await cluster.add(1, { entriesMax: 50 })
+    await cluster.settle()
+    const report = (count: number): void => {
+      for (let device = 0; device < 80; device += 1) {
+        if (device < count) void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
+        else void a!.node.unset('device_state', `PJSIP/${device}`)
       }
     }
-    await change(0, 5)
+    for (const [count, shown] of [
+      [40, 40],
+      [80, 0],
+      [20, 20],
+    ] as const) {
+      report(count)
+      await cluster.pass(3000)
+      expect(b!.node.list('device_state')).toHaveLength(shown)
+      expect(b!.node.stats()['alarms']).toBe(shown === 0 ? 1 : 0)
+    }
+  })
+
+  test('keeps the states of a server that fills its share or returns from a partition with more', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b, c] = await cluster.add(3, { entriesMax: 100, latestDevices: ['Custom:night'] })
+    await cluster.settle()
+    const fill = async ({ name, node }: VirtualServer): Promise<void> => {
+      for (let device = 0; device < 200; device += 1) {
+        await node.set('device_state', `PJSIP/${name}-${device}`, 'INUSE').catch(() => {})
+      }
+      await cluster.pass(2000)
+    }
+    const shown = (): number[] =>
+      [a!, b!].map(({ name }) => c!.node.list('device_state', `PJSIP/${name}-*`).length)
+    await fill(a!)
+    await fill(b!)
+    expect(shown()).toEqual([90, 30])
     cluster.hub.partition(['server2'])
-    await change(5, 5 + count)
-    a!.kill()
-    cluster.hub.pause('server3')
-    await cluster.pass(5000)
+    await cluster.pass(10_000)
+    await fill(b!)
     cluster.hub.heal()
+    await cluster.pass(5000)
+    expect(shown()).toEqual([90, 90])
+    // A night switch that the cluster has is no new name.
+    await c!.node.set('device_state', 'Custom:night', 'INUSE')
+    await cluster.pass(100)
+    await a!.node.set('device_state', 'Custom:night', 'NOT_INUSE')
+    await cluster.pass(100)
+    expect(c!.node.get('device_state', 'Custom:night')).toBe('NOT_INUSE')
+  })
+
+  test('holds against several servers with a higher limit, and spares a small one', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [small, ...large] = await cluster.add(6)
+    const [reader] = await cluster.add(1, { entriesMax: 50 })
+    await cluster.settle()
+    for (const { name, node } of large) {
+      for (let device = 0; device < 50; device += 1) {
+        void node.set('device_state', `${name}/${device}`, 'INUSE')
+      }
+    }
+    await cluster.pass(3000)
+    void small!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    await cluster.pass(3000)
+    expect(reader!.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
+    expect(reader!.node.list('device_state')).toHaveLength(51)
+  })
+})
+
+describe('a wrong clock', () => {
+  test('is reported by check', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b] = await cluster.add(2)
+    a!.clockOffsetMs = 600_000
+    await cluster.settle()
+    await cluster.pass(10_000)
+    const { alarms } = await cluster.letRun(b!.node.check())
+    expect(alarms.join()).toMatch(
+      /^The clock of server1 .*is 10 minutes ahead of that of this server/,
+    )
+    a!.clockOffsetMs = 1000
+    expect((await cluster.letRun(b!.node.check())).alarms).toEqual([])
+  })
+
+  test('raises its alarm while states change continuously', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b] = await cluster.add(2)
+    await cluster.settle()
+    await cluster.pass(1000)
+    const alarms: string[] = []
+    a!.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
+    b!.clockOffsetMs = 600_000
+    for (let change = 0; change < 40; change += 1) {
+      void a!.node.set('device_state', 'PJSIP/alice', change % 2 === 0 ? 'INUSE' : 'RINGING')
+      await cluster.pass(250)
+    }
+    expect(alarms).toEqual(['clock-differs'])
+  })
+})
+
+describe('a machine restored from a memory snapshot', () => {
+  test('replicates again at once', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b, c] = await cluster.add(3)
+    await cluster.settle()
+    for (let change = 0; change < 200; change += 1) {
+      void a!.node.set(
+        'device_state',
+        `PJSIP/${change % 7}`,
+        change % 2 === 0 ? 'INUSE' : 'RINGING',
+      )
+      await cluster.pass(100)
+    }
+    // The node has the same key as before, and knows nothing of what it published since.
+    a!.kill()
+    await cluster.pass(1000)
     a!.isSetBack = true
     await a!.start()
-    await cluster.pass(5000)
-    cluster.hub.resume('server3')
-    await cluster.pass(10_000)
-    expect(c!.node.list('device_state')).toEqual([])
-  },
-)
+    void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    const isRight = ({ node }: VirtualServer): boolean =>
+      node.list('device_state').length === 1 && node.get('device_state', 'PJSIP/alice') === 'INUSE'
+    await within(cluster, () => [b!, c!].every(isRight), 3000)
+    void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
+    await cluster.pass(100)
+    expect([b!, c!].map(({ node }) => node.get('device_state', 'PJSIP/alice'))).toEqual([
+      'RINGING',
+      'RINGING',
+    ])
+    expect(b!.node.members().map(({ status }) => status)).toEqual(['self', 'alive', 'alive'])
+  })
 
-test("after a cut two servers meet again at once, although they share Docker's address with two that are off", async (t) => {
-  const { addresses, dial } = VirtualNetwork.prototype
-  t.onTestFinished(() => void vi.restoreAllMocks())
-  vi.spyOn(VirtualNetwork.prototype, 'addresses').mockImplementation(function (
-    this: VirtualNetwork,
-  ) {
-    return [...addresses.call(this), '/docker/1']
-  })
-  // A real host that is off does not answer, so a dial fails only at its time limit.
-  vi.spyOn(VirtualNetwork.prototype, 'dial').mockImplementation(async function (
-    this: VirtualNetwork,
-    ...args
-  ) {
-    return (await dial.apply(this, args)) ?? pause(this.lan.clock, 3000).then(() => undefined)
-  })
-  const cluster = new VirtualCluster({ seed: 1 })
-  const off = await cluster.add(2)
-  await cluster.settle()
-  const others = await cluster.add(2)
-  await cluster.settle()
-  for (const server of off) server.kill({ power: true })
-  const areConnected = (): boolean => others.every(({ node }) => node.stats()['connections'] === 1)
-  for (let round = 0; round < 5; round += 1) {
-    cluster.hub.partition([others[0]!.name])
-    await cluster.pass(7000)
-    expect(areConnected()).toBe(false)
-    cluster.hub.heal()
-    await within(cluster, areConnected, 4000, 10)
-  }
+  test.each(['before', 'after'])(
+    'shows no old value on a new server that gets a stale copy %s meeting it',
+    async (when) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const [a, b] = await cluster.add(2)
+      await cluster.settle()
+      for (let change = 0; change < 200; change += 1) {
+        void a!.node.set('device_state', 'PJSIP/alice', change % 2 === 0 ? 'INUSE' : 'RINGING')
+        await cluster.pass(100)
+      }
+      await cluster.pass(2000)
+      // For the second server the old feed still counts when it continues.
+      cluster.hub.pause(b!.name)
+      cluster.hub.cut(a!.name, b!.name)
+      a!.kill({ power: true })
+      a!.isSetBack = true
+      const setBack = (): Promise<void> =>
+        a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
+      const [c] = await cluster.add(1)
+      const shown: unknown[] = []
+      c!.node.addEventListener('change', ({ detail }) => shown.push(detail.after))
+      if (when === 'after') await setBack()
+      await cluster.pass(3000)
+      cluster.hub.resume(b!.name)
+      await cluster.pass(10_000)
+      if (when === 'before') await setBack()
+      await cluster.pass(10_000)
+      expect(shown).toEqual(['NOT_INUSE'])
+      expect(b!.node.get('device_state', 'PJSIP/alice')).toBe('NOT_INUSE')
+    },
+  )
+
+  test.each([0, 1, 2, 3])(
+    'leaves no state on a server that had %i more changes than the others',
+    async (count) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const [a, , c] = await cluster.add(3)
+      await cluster.settle()
+      const change = async (from: number, to: number): Promise<void> => {
+        for (let device = from; device < to; device += 1) {
+          void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
+          await cluster.pass(20)
+        }
+      }
+      await change(0, 5)
+      cluster.hub.partition(['server2'])
+      await change(5, 5 + count)
+      a!.kill()
+      cluster.hub.pause('server3')
+      await cluster.pass(5000)
+      cluster.hub.heal()
+      a!.isSetBack = true
+      await a!.start()
+      await cluster.pass(5000)
+      cluster.hub.resume('server3')
+      await cluster.pass(10_000)
+      expect(c!.node.list('device_state')).toEqual([])
+    },
+  )
 })
 
-test('a check finds no fault in a site that is heard through the head office, until its server dies', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [, site, other] = await cluster.add(3)
-  cluster.hub.cut('server2', 'server3')
-  await cluster.pass(15_000)
-  const relayed = {
-    name: 'server3',
-    verdict: 'unreachable',
-    findings: [expect.stringContaining('arrive through other servers')],
-  }
-  expect(await cluster.letRun(site!.node.check())).toMatchObject({
-    agreed: true,
-    members: expect.arrayContaining([expect.objectContaining(relayed)]),
-  })
-  other!.kill({ power: true })
-  await cluster.pass(3000)
-  expect(await cluster.letRun(site!.node.check())).toMatchObject({ agreed: false })
-})
-
-test.for([600, 610, 620])(
-  'after a cut of %i s, servers connect as soon as they hear each other',
-  async (seconds) => {
+describe('a partition', () => {
+  test("heals at once, although two servers that are off share Docker's address", async (t) => {
+    const { addresses, dial } = VirtualNetwork.prototype
+    t.onTestFinished(() => void vi.restoreAllMocks())
+    vi.spyOn(VirtualNetwork.prototype, 'addresses').mockImplementation(function (
+      this: VirtualNetwork,
+    ) {
+      return [...addresses.call(this), '/docker/1']
+    })
+    // A real host that is off does not answer, so a dial fails only at its time limit.
+    vi.spyOn(VirtualNetwork.prototype, 'dial').mockImplementation(async function (
+      this: VirtualNetwork,
+      ...args
+    ) {
+      return (await dial.apply(this, args)) ?? pause(this.lan.clock, 3000).then(() => undefined)
+    })
     const cluster = new VirtualCluster({ seed: 1 })
-    await cluster.add(2)
+    const off = await cluster.add(2)
     await cluster.settle()
-    cluster.hub.partition(['server1'])
-    await cluster.pass(1000 * seconds)
-    cluster.hub.heal()
-    await allAlive(cluster, 1500)
-  },
-)
+    const others = await cluster.add(2)
+    await cluster.settle()
+    for (const server of off) server.kill({ power: true })
+    const areConnected = (): boolean =>
+      others.every(({ node }) => node.stats()['connections'] === 1)
+    for (let round = 0; round < 5; round += 1) {
+      cluster.hub.partition([others[0]!.name])
+      await cluster.pass(7000)
+      expect(areConnected()).toBe(false)
+      cluster.hub.heal()
+      await within(cluster, areConnected, 4000, 10)
+    }
+  })
+
+  test('between two relayed branches passes check until one of them dies', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [, site, other] = await cluster.add(3)
+    cluster.hub.cut('server2', 'server3')
+    await cluster.pass(15_000)
+    const relayed = {
+      name: 'server3',
+      verdict: 'unreachable',
+      findings: [expect.stringContaining('arrive through other servers')],
+    }
+    expect(await cluster.letRun(site!.node.check())).toMatchObject({
+      agreed: true,
+      members: expect.arrayContaining([expect.objectContaining(relayed)]),
+    })
+    other!.kill({ power: true })
+    await cluster.pass(3000)
+    expect(await cluster.letRun(site!.node.check())).toMatchObject({ agreed: false })
+  })
+
+  test.for([600, 610, 620])(
+    'of %i s heals as soon as the servers discover each other',
+    async (seconds) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      await cluster.add(2)
+      await cluster.settle()
+      cluster.hub.partition(['server1'])
+      await cluster.pass(1000 * seconds)
+      cluster.hub.heal()
+      await allAlive(cluster, 1500)
+    },
+  )
+})

@@ -3,7 +3,7 @@
  * containers are.
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { within } from '../../support/virtual-wait.ts'
 
 const options = { latestDevices: ['Custom:night'] }
@@ -15,54 +15,58 @@ const runs = [[1, 1], ...Array.from({ length: 50 }, (_, index) => [3, index + 1]
   seed: number,
 ][]
 
-test.each(runs)(
-  '30 rolling updates of %i servers on a lossy network lose nothing, and leave no server dead (seed %i)',
-  async (count, seed) => {
-    const cluster = new VirtualCluster({ seed })
-    const servers = await cluster.add(count, options)
-    await cluster.settle()
-    await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
-    for (let step = 1; step <= 30 * count; step += 1) {
-      const [old, [fresh]] = [servers.shift()!, await cluster.add(1, options)]
-      servers.push(fresh!)
-      await within(cluster, () => fresh!.node.hasJoined(), 30_000, 5)
-      expect(fresh!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
-      cluster.hub.loss = 0.3
-      await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
-      await old.stop({ handOverMs: 5000 })
-      cluster.hub.loss = 0
-      for (const { node } of servers) {
-        expect(node.get('mwi', '100@default')?.newMessages, `step ${step}`).toBe(step)
+describe('a rolling update without persistent disks', () => {
+  test.each(runs)(
+    'loses no value in 30 rounds over %i servers on a lossy network (seed %i)',
+    async (count, seed) => {
+      const cluster = new VirtualCluster({ seed })
+      const servers = await cluster.add(count, options)
+      await cluster.settle()
+      await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
+      for (let step = 1; step <= 30 * count; step += 1) {
+        const [old, [fresh]] = [servers.shift()!, await cluster.add(1, options)]
+        servers.push(fresh!)
+        await within(cluster, () => fresh!.node.hasJoined(), 30_000, 5)
+        expect(fresh!.node.get('device_state', 'Custom:night'), `step ${step}`).toBe('INUSE')
+        cluster.hub.loss = 0.3
+        await old.node.set('mwi', '100@default', { newMessages: step, oldMessages: 0 })
+        await old.stop({ handOverMs: 5000 })
+        cluster.hub.loss = 0
+        for (const { node } of servers) {
+          expect(node.get('mwi', '100@default')?.newMessages, `step ${step}`).toBe(step)
+        }
       }
-    }
-    await cluster.pass(10_000)
-    for (const { node } of servers) expect((await cluster.letRun(node.check())).agreed).toBe(true)
-  },
-)
-
-test('a server that missed the goodbye of another one learns from the rest that it has left', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [leaving, witness, absent] = (await cluster.add(3)) as [
-    VirtualServer,
-    VirtualServer,
-    VirtualServer,
-  ]
-  await cluster.settle()
-  cluster.hub.partition([leaving.name, witness.name], [absent.name])
-  await cluster.until(() => statuses(absent).join() === 'dead,self', 30_000, 100)
-  await leaving.stop()
-  cluster.hub.heal()
-  await cluster.pass(40_000)
-  expect(statuses(absent)).toEqual(['alive', 'left', 'self'])
+      await cluster.pass(10_000)
+      for (const { node } of servers) expect((await cluster.letRun(node.check())).agreed).toBe(true)
+    },
+  )
 })
 
-test('a neighbour that does not answer delays the end only for the given time', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [leaving, silent] = (await cluster.add(2)) as [VirtualServer, VirtualServer]
-  await cluster.settle()
-  silent.kill({ power: true })
-  void leaving.node.stop({ handOverMs: 500 })
-  expect(await cluster.until(() => leaving.node.status === 'stopped', 600)).toBeGreaterThanOrEqual(
-    500,
-  )
+describe('a server that leaves', () => {
+  test('is listed as left by a server that missed its goodbye', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [leaving, witness, absent] = (await cluster.add(3)) as [
+      VirtualServer,
+      VirtualServer,
+      VirtualServer,
+    ]
+    await cluster.settle()
+    cluster.hub.partition([leaving.name, witness.name], [absent.name])
+    await cluster.until(() => statuses(absent).join() === 'dead,self', 30_000, 100)
+    await leaving.stop()
+    cluster.hub.heal()
+    await cluster.pass(40_000)
+    expect(statuses(absent)).toEqual(['alive', 'left', 'self'])
+  })
+
+  test('waits no longer than handOverMs for a silent neighbour', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [leaving, silent] = (await cluster.add(2)) as [VirtualServer, VirtualServer]
+    await cluster.settle()
+    silent.kill({ power: true })
+    void leaving.node.stop({ handOverMs: 500 })
+    expect(
+      await cluster.until(() => leaving.node.status === 'stopped', 600),
+    ).toBeGreaterThanOrEqual(500)
+  })
 })

@@ -1,6 +1,6 @@
 /** A node that gets changes faster than it can apply them. */
 import { VirtualCluster } from 'lampfield/testing'
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { within } from '../../support/virtual-wait.ts'
 
 async function restingNodes(count: number) {
@@ -17,63 +17,65 @@ const stepMs = 8
 const phones = (count: number, first = 0): string[] =>
   Array.from({ length: count }, (_, number) => `PJSIP/${first + number}`)
 
-test('a node that finds many messages at once lets other work run between them', async () => {
-  const [cluster, writer, reader] = await restingNodes(2)
-  const held = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
-  for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
-  await cluster.pass(1)
-  // A socket hands over all that it has in one turn.
-  for (const [data] of held.mock.calls) {
-    reader!.network.handlers!.onMessage(data, writer!.network.peer)
-  }
-  expect(reader!.node.list('device_state').length).toBeLessThanOrEqual(2000)
-  await cluster.pass(300)
-  expect(reader!.node.list('device_state')).toHaveLength(20_000)
-})
+describe('a node with a backlog', () => {
+  test('yields to other work between messages', async () => {
+    const [cluster, writer, reader] = await restingNodes(2)
+    const held = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
+    for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
+    await cluster.pass(1)
+    // A socket hands over all that it has in one turn.
+    for (const [data] of held.mock.calls) {
+      reader!.network.handlers!.onMessage(data, writer!.network.peer)
+    }
+    expect(reader!.node.list('device_state').length).toBeLessThanOrEqual(2000)
+    await cluster.pass(300)
+    expect(reader!.node.list('device_state')).toHaveLength(20_000)
+  })
 
-test('a slow node gets a burst once, and reports its changes in order', async () => {
-  const [cluster, writer, quick, slow] = await restingNodes(3)
-  const bytesIn = (): number[] => [quick!, slow!].map(({ node }) => node.stats()['bytes_in']!)
-  const before = bytesIn()
-  const reported: string[] = []
-  slow!.node.addEventListener('change', ({ detail }) => void reported.push(detail.key))
-  slow!.workMs = stepMs
-  for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
-  await within(cluster, () => reported.length >= 20_000, 5000)
-  expect(reported).toEqual(phones(20_000))
-  const [quickBytes, slowBytes] = bytesIn().map((bytes, index) => bytes - before[index]!)
-  expect(slowBytes! / quickBytes!).toBeLessThan(1.1)
-})
+  test('applies a burst in order without fetching it again', async () => {
+    const [cluster, writer, quick, slow] = await restingNodes(3)
+    const bytesIn = (): number[] => [quick!, slow!].map(({ node }) => node.stats()['bytes_in']!)
+    const before = bytesIn()
+    const reported: string[] = []
+    slow!.node.addEventListener('change', ({ detail }) => void reported.push(detail.key))
+    slow!.workMs = stepMs
+    for (const phone of phones(20_000)) void writer!.node.set('device_state', phone, 'INUSE')
+    await within(cluster, () => reported.length >= 20_000, 5000)
+    expect(reported).toEqual(phones(20_000))
+    const [quickBytes, slowBytes] = bytesIn().map((bytes, index) => bytes - before[index]!)
+    expect(slowBytes! / quickBytes!).toBeLessThan(1.1)
+  })
 
-test('a node that is further behind than its inbox holds fetches the rest', async () => {
-  const [cluster, writer, slow] = await restingNodes(2)
-  const held = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
-  for (const phone of phones(100)) {
-    void writer!.node.set('device_state', phone, 'INUSE')
+  test('fetches what overflowed its inbox', async () => {
+    const [cluster, writer, slow] = await restingNodes(2)
+    const held = vi.spyOn(writer!.network, 'publish').mockImplementation(() => {})
+    for (const phone of phones(100)) {
+      void writer!.node.set('device_state', phone, 'INUSE')
+      await cluster.pass(10)
+    }
+    const messages = held.mock.calls.map(([data]) => data)
+    expect(messages).toHaveLength(100)
+    const requests = vi.spyOn(slow!.network, 'request')
+    for (const [index, data] of messages.entries()) {
+      // It pauses in the first one.
+      slow!.workMs = index === 0 ? stepMs : 0
+      slow!.network.handlers!.onMessage(data, writer!.network.peer)
+    }
+    await within(cluster, () => slow!.node.list('device_state').length === 100, 500)
+    expect(requests).toHaveBeenCalled()
+  })
+
+  test('keeps the lasting values that a server set just before it stopped', async () => {
+    const [cluster, writer, slow] = await restingNodes(2)
+    slow!.workMs = stepMs
+    for (const phone of phones(5000)) void writer!.node.set('device_state', phone, 'INUSE')
+    void writer!.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
+    await cluster.pass(0)
+    await writer!.stop()
     await cluster.pass(10)
-  }
-  const messages = held.mock.calls.map(([data]) => data)
-  expect(messages).toHaveLength(100)
-  const requests = vi.spyOn(slow!.network, 'request')
-  for (const [index, data] of messages.entries()) {
-    // It pauses in the first one.
-    slow!.workMs = index === 0 ? stepMs : 0
-    slow!.network.handlers!.onMessage(data, writer!.network.peer)
-  }
-  await within(cluster, () => slow!.node.list('device_state').length === 100, 500)
-  expect(requests).toHaveBeenCalled()
-})
-
-test('a slow node keeps the lasting values that a server has set just before it stopped', async () => {
-  const [cluster, writer, slow] = await restingNodes(2)
-  slow!.workMs = stepMs
-  for (const phone of phones(5000)) void writer!.node.set('device_state', phone, 'INUSE')
-  void writer!.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
-  await cluster.pass(0)
-  await writer!.stop()
-  await cluster.pass(10)
-  slow!.workMs = 0
-  await cluster.pass(5000)
-  expect(slow!.node.get('mwi', '100@default')).toEqual({ newMessages: 1, oldMessages: 0 })
-  expect(slow!.node.list('device_state')).toHaveLength(0)
+    slow!.workMs = 0
+    await cluster.pass(5000)
+    expect(slow!.node.get('mwi', '100@default')).toEqual({ newMessages: 1, oldMessages: 0 })
+    expect(slow!.node.list('device_state')).toHaveLength(0)
+  })
 })

@@ -1,9 +1,10 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { request } from 'node:http'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { Check } from 'typebox/schema'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { systemClock, type Clock } from '../../../src/cluster/environment.ts'
 import { ControlClient, socketPath } from '../../../src/control/client/client.ts'
 import { has } from '../../support/machine.ts'
@@ -23,6 +24,14 @@ afterAll(async () => {
 const api = (path: string, init?: RequestInit): Promise<Response> =>
   fetch(`${alpha.url}/api/v1${path}`, init)
 
+/** `fetch` does not send the headers Host and Origin. */
+const statusWith = (headers: Record<string, string>, path = '/api/v1/node'): Promise<number> =>
+  new Promise((resolve) =>
+    request(alpha.url + path, { headers }, (response) =>
+      resolve(response.resume().statusCode!),
+    ).end(),
+  )
+
 /** Reads server-sent events until one contains the text. */
 async function eventsUntil(
   text: string,
@@ -40,349 +49,362 @@ async function eventsUntil(
   return read
 }
 
-test('a state that is set on one server is read on the other, in the shapes of the REST interface of Asterisk', async () => {
-  expect(
-    (await api('/deviceStates/PJSIP%2Falice?deviceState=inuse', { method: 'PUT' })).status,
-  ).toBe(204)
-  const body = new URLSearchParams({ oldMessages: '1', newMessages: '2' })
-  expect((await api('/mailboxes/100@default', { method: 'PUT', body })).status).toBe(204)
-  await beta.node.until((node) => node.get('mwi', '100@default'))
-  expect(await beta.client.deviceState('PJSIP/alice')).toEqual({
-    name: 'PJSIP/alice',
-    state: 'INUSE',
+describe('the HTTP API', () => {
+  test("shares states in the shapes of Asterisk's REST interface", async () => {
+    expect(
+      (await api('/deviceStates/PJSIP%2Falice?deviceState=inuse', { method: 'PUT' })).status,
+    ).toBe(204)
+    const body = new URLSearchParams({ oldMessages: '1', newMessages: '2' })
+    expect((await api('/mailboxes/100@default', { method: 'PUT', body })).status).toBe(204)
+    await beta.node.until((node) => node.get('mwi', '100@default'))
+    expect(await beta.client.deviceState('PJSIP/alice')).toEqual({
+      name: 'PJSIP/alice',
+      state: 'INUSE',
+    })
+    expect(await beta.client.mailboxes()).toEqual([
+      { name: '100@default', old_messages: 1, new_messages: 2 },
+    ])
+    const [hint] = await beta.client.hints()
+    expect(hint).toMatchObject({ extension: '1234@default', state: 'InUse', code: 1 })
+    expect(await beta.client.unsetDeviceState('PJSIP/alice')).toBe(false)
+    expect(await alpha.client.unsetDeviceState('PJSIP/alice')).toBe(true)
   })
-  expect(await beta.client.mailboxes()).toEqual([
-    { name: '100@default', old_messages: 1, new_messages: 2 },
-  ])
-  const [hint] = await beta.client.hints()
-  expect(hint).toMatchObject({ extension: '1234@default', state: 'InUse', code: 1 })
-  expect(await beta.client.unsetDeviceState('PJSIP/alice')).toBe(false)
-  expect(await alpha.client.unsetDeviceState('PJSIP/alice')).toBe(true)
-})
 
-test('a dialplan learns which server has a phone', async () => {
-  const where = async (device: string): Promise<string> =>
-    (await fetch(`${alpha.url}/where/${device}`)).text()
-  expect(await where('PJSIP/300')).toBe('none')
-  await beta.node.set('device_state', 'PJSIP/300', 'INUSE')
-  await alpha.node.set('device_state', 'PJSIP/300', 'UNAVAILABLE')
-  await expect.poll(() => where('PJSIP/300')).toBe('beta')
-  await using site = await ServedNode.start('Site 3, "new"', [alpha, beta])
-  await site.node.set('device_state', 'PJSIP/300', 'NOT_INUSE')
-  await expect.poll(() => where('PJSIP%2F300')).toBe('Site_3___new_,beta')
-  await alpha.node.set('device_state', 'PJSIP/300', 'NOT_INUSE')
-  expect(await where('PJSIP/300')).toBe('alpha,Site_3___new_,beta')
-  const places = (await (await api('/where/PJSIP%2F300')).json()) as unknown[]
-  expect(places[1]).toEqual({
-    entity: site.node.entity,
-    name: 'Site 3, "new"',
-    state: 'NOT_INUSE',
-    since: expect.any(Number),
+  test('tells a dialplan which servers have a phone', async () => {
+    const where = async (device: string): Promise<string> =>
+      (await fetch(`${alpha.url}/where/${device}`)).text()
+    expect(await where('PJSIP/300')).toBe('none')
+    await beta.node.set('device_state', 'PJSIP/300', 'INUSE')
+    await alpha.node.set('device_state', 'PJSIP/300', 'UNAVAILABLE')
+    await expect.poll(() => where('PJSIP/300')).toBe('beta')
+    await using site = await ServedNode.start('Site 3, "new"', [alpha, beta])
+    await site.node.set('device_state', 'PJSIP/300', 'NOT_INUSE')
+    await expect.poll(() => where('PJSIP%2F300')).toBe('Site_3___new_,beta')
+    await alpha.node.set('device_state', 'PJSIP/300', 'NOT_INUSE')
+    expect(await where('PJSIP/300')).toBe('alpha,Site_3___new_,beta')
+    const places = (await (await api('/where/PJSIP%2F300')).json()) as unknown[]
+    expect(places[1]).toEqual({
+      entity: site.node.entity,
+      name: 'Site 3, "new"',
+      state: 'NOT_INUSE',
+      since: expect.any(Number),
+    })
+    await Promise.all([alpha, beta].map(({ node }) => node.unset('device_state', 'PJSIP/300')))
   })
-  await Promise.all([alpha, beta].map(({ node }) => node.unset('device_state', 'PJSIP/300')))
-})
 
-test('each server knows what the programs of the others tell of themselves', async () => {
-  let asterisk = 'connected'
-  beta.node.introduce(() => ({ page: 'https://beta.example/', asterisk }))
-  const factsOfBeta = (): unknown => alpha.node.members().find(({ name }) => name === 'beta')?.facts
-  await expect.poll(factsOfBeta).toEqual({ page: 'https://beta.example/', asterisk })
-  asterisk = 'silent'
-  await expect.poll(factsOfBeta).toEqual({ page: 'https://beta.example/', asterisk })
-})
-
-test('every answer has the shape that the OpenAPI description promises', async () => {
-  await alpha.node.set('device_state', 'Custom:door', 'RINGING')
-  await alpha.node.set('mwi', '7@default', { newMessages: 0, oldMessages: 0 })
-  await alpha.node.set('shared_db', 'desk/7', '5001')
-  const { paths } = (await (await api('/openapi.json')).json()) as {
-    paths: Record<string, Record<string, any>>
-  }
-  expect(Object.keys(paths)).toContain('/api/v1/deviceStates/{name}')
-  for (const [path, { get }] of Object.entries(paths)) {
-    if (get === undefined) continue
-    // Programs that are generated from the description refuse other paths, and ask for all
-    // parameters that are required.
-    const required = (get.parameters ?? [])
-      .filter((parameter: any) => parameter.required)
-      .map(({ name }: any) => name)
-    expect(required, path).toEqual(path.includes('{name}') ? ['name'] : [])
-    if (path.endsWith('/events') || path === '/metrics') continue
-    const name = path.includes('mailboxes')
-      ? '7@default'
-      : path.includes('/db/')
-        ? 'desk/7'
-        : 'Custom:door'
-    const response = await fetch(alpha.url + path.replace('{name}', name))
-    expect(response.status, path).toBe(200)
-    const [type = ''] = response.headers.get('content-type')!.split(';')
-    const answer = type.endsWith('json') ? await response.json() : await response.text()
-    expect(Check(get.responses[200].content[type].schema, answer), path).toBe(true)
-  }
-})
-
-test('a program that follows the OpenAPI description can send a body, and a mailbox needs no context', async () => {
-  const { paths } = (await (await api('/openapi.json')).json()) as {
-    paths: Record<string, Record<string, any>>
-  }
-  const { requestBody } = paths['/api/v1/mailboxes/{name}']!['put']!
-  const value = { oldMessages: 1, newMessages: 4 }
-  expect(Check(requestBody.content['application/json'].schema, value)).toBe(true)
-  expect(requestBody.required).toBe(false)
-  const body = JSON.stringify(value)
-  expect(
-    (
-      await api('/mailboxes/777', {
-        method: 'PUT',
-        body,
-        headers: { 'content-type': 'application/json' },
-      })
-    ).status,
-  ).toBe(204)
-  expect(alpha.node.get('mwi', '777@default')).toEqual(value)
-  expect(alpha.node.get('mwi', '777')).toBe(undefined)
-  expect(await (await api('/mailboxes/777')).json()).toEqual({
-    name: '777@default',
-    old_messages: 1,
-    new_messages: 4,
+  test('has the current facts of other servers', async () => {
+    let asterisk = 'connected'
+    beta.node.introduce(() => ({ page: 'https://beta.example/', asterisk }))
+    const factsOfBeta = (): unknown =>
+      alpha.node.members().find(({ name }) => name === 'beta')?.facts
+    await expect.poll(factsOfBeta).toEqual({ page: 'https://beta.example/', asterisk })
+    asterisk = 'silent'
+    await expect.poll(factsOfBeta).toEqual({ page: 'https://beta.example/', asterisk })
   })
-  expect(await (await api('/explain/777?channel=mwi')).json()).toMatchObject({
-    key: '777@default',
-    value,
+
+  test('answers each GET as its OpenAPI description says', async () => {
+    await alpha.node.set('device_state', 'Custom:door', 'RINGING')
+    await alpha.node.set('mwi', '7@default', { newMessages: 0, oldMessages: 0 })
+    await alpha.node.set('shared_db', 'desk/7', '5001')
+    const { paths } = (await (await api('/openapi.json')).json()) as {
+      paths: Record<string, Record<string, any>>
+    }
+    expect(Object.keys(paths)).toContain('/api/v1/deviceStates/{name}')
+    for (const [path, { get }] of Object.entries(paths)) {
+      if (get === undefined) continue
+      // Programs that are generated from the description refuse other paths, and ask for all
+      // parameters that are required.
+      const required = (get.parameters ?? [])
+        .filter((parameter: any) => parameter.required)
+        .map(({ name }: any) => name)
+      expect(required, path).toEqual(path.includes('{name}') ? ['name'] : [])
+      if (path.endsWith('/events') || path === '/metrics') continue
+      const name = path.includes('mailboxes')
+        ? '7@default'
+        : path.includes('/db/')
+          ? 'desk/7'
+          : 'Custom:door'
+      const response = await fetch(alpha.url + path.replace('{name}', name))
+      expect(response.status, path).toBe(200)
+      const [type = ''] = response.headers.get('content-type')!.split(';')
+      const answer = type.endsWith('json') ? await response.json() : await response.text()
+      expect(Check(get.responses[200].content[type].schema, answer), path).toBe(true)
+    }
   })
-  expect((await api('/mailboxes/777', { method: 'DELETE' })).status).toBe(204)
-})
 
-test('the history of a lamp tells which server reported what, also after that server left', async () => {
-  const before = new Date()
-  const gamma = await ServedNode.start('gamma', [alpha, beta])
-  await gamma.node.set('device_state', 'PJSIP/bob', 'INUSE')
-  await alpha.node.until((node) => node.get('device_state', 'PJSIP/bob'))
-  await gamma[Symbol.asyncDispose]()
-  await alpha.node.until((node) => node.get('device_state', 'PJSIP/bob') === undefined)
-  const { events } = await alpha.client.history('device_state', 'PJSIP/bob', before)
-  const lines = events.map((event) =>
-    event.type === 'entry' ? [event.entityName, event.value] : [event.before, event.after],
-  )
-  expect(lines).toEqual([
-    ['gamma', 'INUSE'],
-    [null, 'INUSE'],
-    ['gamma', null],
-    ['INUSE', null],
-  ])
-  expect((await alpha.client.history('device_state', 'PJSIP/bob', new Date())).events).toEqual([])
-})
-
-test('a reader that returns gets the events that it missed, or all states if they are no longer known', async () => {
-  const reading = eventsUntil('"after":"BUSY"', '/events?pattern=Custom:*')
-  await expect.poll(async () => (await alpha.client.stats())['event_streams']).toBe(1)
-  await alpha.node.set('device_state', 'Custom:one', 'BUSY')
-  const lastEventId = /id: (\S+)\nevent: change/.exec(await reading)![1]!
-  await alpha.node.set('device_state', 'Custom:one', 'ONHOLD')
-  await alpha.node.set('device_state', 'Custom:one', 'INUSE')
-  const missed = await eventsUntil('"after":"INUSE"', '/events?pattern=Custom:*', {
-    'last-event-id': lastEventId,
+  test('accepts the request body of its OpenAPI description, for a mailbox without context', async () => {
+    const { paths } = (await (await api('/openapi.json')).json()) as {
+      paths: Record<string, Record<string, any>>
+    }
+    const { requestBody } = paths['/api/v1/mailboxes/{name}']!['put']!
+    const value = { oldMessages: 1, newMessages: 4 }
+    expect(Check(requestBody.content['application/json'].schema, value)).toBe(true)
+    expect(requestBody.required).toBe(false)
+    const body = JSON.stringify(value)
+    expect(
+      (
+        await api('/mailboxes/777', {
+          method: 'PUT',
+          body,
+          headers: { 'content-type': 'application/json' },
+        })
+      ).status,
+    ).toBe(204)
+    expect(alpha.node.get('mwi', '777@default')).toEqual(value)
+    expect(alpha.node.get('mwi', '777')).toBe(undefined)
+    expect(await (await api('/mailboxes/777')).json()).toEqual({
+      name: '777@default',
+      old_messages: 1,
+      new_messages: 4,
+    })
+    expect(await (await api('/explain/777?channel=mwi')).json()).toMatchObject({
+      key: '777@default',
+      value,
+    })
+    expect((await api('/mailboxes/777', { method: 'DELETE' })).status).toBe(204)
   })
-  expect(missed.match(/"after":"\w+"/g)).toEqual(['"after":"ONHOLD"', '"after":"INUSE"'])
 
-  const reset = await eventsUntil('"key":"Custom:one","value":"INUSE"', '/events', {
-    'last-event-id': 'another-run-7',
-  })
-  expect(reset).toContain('event: reset')
-
-  // A reader that breaks off before it has all states has no ID, so it gets them when it returns.
-  const [beginning] = (await eventsUntil('event: snapshot', '/events?snapshot=true')).split(
-    'event: snapshot',
-  )
-  expect(beginning).not.toContain('id: ')
-})
-
-test('a stream that waits for one device is kept open while others change', async (t) => {
-  const clock: Clock = {
-    ...systemClock,
-    now: () => 50 * performance.now(),
-    after: (ms, task) => systemClock.after(ms / 50, task),
-  }
-  await using busy = await ServedNode.start('busy', [alpha, beta], { clock })
-  let count = 0
-  const change = (): void => void busy.node.set('device_state', `Custom:busy${count++}`, 'INUSE')
-  const changes = setInterval(change, 50)
-  t.onTestFinished(() => clearInterval(changes))
-
-  const { body } = await fetch(`${busy.url}/api/v1/events?pattern=Custom:quiet`)
-  let read = ''
-  for await (const part of body!) {
-    read += Buffer.from(part).toString()
-    if (read.split('\n\n').length > 4) break
-  }
-  clearInterval(changes)
-
-  // Lines without an event keep proxies from closing the connection.
-  expect(read).toMatch(/^retry: 1000\n(id: \S+\n\n){4,}$/)
-})
-
-test('event streams end with the event `end` when the node stops', async () => {
-  const delta = await ServedNode.start('delta', [alpha, beta])
-  const types: string[] = []
-  const events = await delta.client.events({ snapshot: true })
-  const reading = (async () => {
-    for await (const event of events) types.push(event.type)
-  })()
-  await expect.poll(() => types).toContain('snapshot')
-  await delta[Symbol.asyncDispose]()
-  await reading
-  expect(types.at(-1)).toBe('end')
-  await expect(delta.client.members()).rejects.toMatchObject({ code: 'not-running' })
-})
-
-test('the HTTP port is open as soon as the unix socket is', async () => {
-  await using served = await ServedNode.start('gamma')
-  await served.server.stop()
-  const started = served.server.start({ host: '127.0.0.1', port: 0 })
-  while (!existsSync(socketPath(served.directory))) await setImmediate()
-  expect(served.server.url).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/)
-  await started
-})
-
-test('a wrong request is answered with a sentence that says what is right', async () => {
-  const wrong = async (path: string, method = 'GET', body?: string): Promise<unknown> =>
-    (await api(path, { method, ...(body && { body }) })).json()
-  expect(await wrong('/deviceStates/PJSIP/a?deviceState=green', 'PUT')).toMatchObject({
-    status: 400,
-    detail: expect.stringContaining('use one of UNKNOWN'),
-  })
-  expect(await wrong('/logLevel?level=loud', 'PUT')).toMatchObject({
-    status: 400,
-    detail: expect.stringContaining('error, warn, info, debug'),
-  })
-  expect(await wrong('/events?channel=presence')).toMatchObject({
-    status: 409,
-    code: 'channel-closed',
-  })
-  expect(await wrong('/history/PJSIP/a?channel=presence')).toMatchObject({
-    status: 409,
-    code: 'channel-closed',
-  })
-  expect(await wrong('/nothing')).toMatchObject({ status: 404, code: 'not-found' })
-  expect(await wrong('/deviceStates/100%')).toMatchObject({ status: 400, code: 'invalid-argument' })
-  expect(await wrong(`/deviceStates/${'x'.repeat(600)}?deviceState=INUSE`, 'PUT')).toMatchObject({
-    status: 400,
-  })
-  expect(await wrong('/deviceStates/a', 'PUT', 'x'.repeat(20_000))).toMatchObject({ status: 413 })
-  await expect(new ControlClient('/nowhere').node()).rejects.toMatchObject({ code: 'not-running' })
-})
-
-test('pages of other origins are refused, and addresses that others can reach need a token', async () => {
-  // `fetch` does not send these headers.
-  const { request } = await import('node:http')
-  const statusWith = (headers: Record<string, string>, path = '/api/v1/node'): Promise<number> =>
-    new Promise((resolve) =>
-      request(alpha.url + path, { headers }, (response) =>
-        resolve(response.resume().statusCode!),
-      ).end(),
+  test('keeps the history of a device after its server has left', async () => {
+    const before = new Date()
+    const gamma = await ServedNode.start('gamma', [alpha, beta])
+    await gamma.node.set('device_state', 'PJSIP/bob', 'INUSE')
+    await alpha.node.until((node) => node.get('device_state', 'PJSIP/bob'))
+    await gamma[Symbol.asyncDispose]()
+    await alpha.node.until((node) => node.get('device_state', 'PJSIP/bob') === undefined)
+    const { events } = await alpha.client.history('device_state', 'PJSIP/bob', before)
+    const lines = events.map((event) =>
+      event.type === 'entry' ? [event.entityName, event.value] : [event.before, event.after],
     )
-  expect(await statusWith({ host: 'evil.example' })).toBe(403)
-  expect(await statusWith({ origin: 'http://evil.example' })).toBe(403)
-  expect(await statusWith({ origin: alpha.url })).toBe(200)
-
-  await expect(alpha.server.useHttp({ host: '0.0.0.0', port: 0 })).rejects.toMatchObject({
-    code: 'invalid-argument',
-  })
-  const tokenFile = join(alpha.directory, 'token')
-  writeFileSync(tokenFile, 'a-secret-of-enough-characters\n', { mode: 0o644 })
-  await expect(alpha.server.useHttp({ host: '0.0.0.0', port: 0, tokenFile })).rejects.toMatchObject(
-    { code: 'file-invalid' },
-  )
-  expect(await statusWith({})).toBe(200)
-  writeFileSync(join(alpha.directory, 'private'), 'a-secret-of-enough-characters\n', {
-    mode: 0o600,
-  })
-  await alpha.server.useHttp({
-    host: '127.0.0.1',
-    port: 0,
-    tokenFile: join(alpha.directory, 'private'),
-  })
-  expect(await statusWith({})).toBe(401)
-  expect(await statusWith({ authorization: 'Bearer wrong' })).toBe(401)
-  expect(await statusWith({}, '/healthz')).toBe(200)
-  expect(await statusWith({ authorization: 'Bearer a-secret-of-enough-characters' })).toBe(200)
-  expect(
-    await statusWith({ authorization: `Basic ${btoa('anyone:a-secret-of-enough-characters')}` }),
-  ).toBe(200)
-  await alpha.server.useHttp({ host: '127.0.0.1', port: 0 })
-})
-
-test('the Grafana dashboard shows only metrics that exist', async () => {
-  await beta.node.set('device_state', 'Custom:metrics', 'INUSE')
-  await alpha.node.until((node) => node.get('device_state', 'Custom:metrics'))
-  const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
-  const dashboard = readFileSync(
-    join(import.meta.dirname, '../../../src/control/grafana-dashboard.json'),
-    'utf8',
-  )
-  const names = new Set(dashboard.match(/\b(lampfield|process)_\w+/g))
-  expect(names.size).toBeGreaterThan(5)
-  for (const name of names) expect(metrics).toMatch(new RegExp(`^${name}[ {]`, 'm'))
-  expect(metrics).toMatch(/^lampfield_members\{status="alive"\} 1$/m)
-})
-
-test('the delays of the changes of another server are counted in buckets, under its name', async () => {
-  let aheadMs = 0
-  const clock: Clock = { ...systemClock, wallMs: () => Date.now() + aheadMs }
-  await using here = await ServedNode.start('here', [], { clock })
-  await using there = await ServedNode.start('the "other" \\', [here])
-  await here.node.until((node) => node.stats()['members_alive'] === 2)
-  const time = Date.now() + 100_000
-  for (const delayMs of [-50_000, 20_000, 30_000, 70_000]) {
-    aheadMs = time - Date.now() + delayMs
-    await there.node.set('device_state', `PJSIP/${delayMs}`, 'INUSE', { time })
-    await here.node.until((node) => node.get('device_state', `PJSIP/${delayMs}`))
-  }
-  const metrics = await (await fetch(`${here.url}/metrics`)).text()
-  const labels = `member="the \\"other\\" \\\\",entity="${there.node.entity}"`
-  const valueOf = (series: string): number =>
-    Number(metrics.split(`\nlampfield_change_seconds_${series}${labels}} `)[1]?.split('\n')[0])
-  expect(
-    ['bucket{le="0.005",', 'bucket{le="10",', 'bucket{le="+Inf",', 'count{'].map(valueOf),
-  ).toEqual([1, 1, 3, 3])
-  expect(valueOf('sum{')).toBeGreaterThanOrEqual(50)
-  expect(valueOf('sum{')).toBeLessThan(70)
-})
-
-test('the history drops its oldest events when it is full, and says since when it is complete', async () => {
-  let wallMs = Date.UTC(2030, 0, 1)
-  await using busy = await ServedNode.start('busy', [], {
-    clock: { ...systemClock, wallMs: () => wallMs },
-  })
-  await busy.node.set('device_state', 'PJSIP/old', 'INUSE')
-  wallMs += 1000
-  await busy.node.set('device_state', 'PJSIP/kept', 'INUSE')
-  // Each change makes two events, of 200,000.
-  for (let change = 0; change < 99_999; change += 1) {
-    void busy.node.set('device_state', 'PJSIP/busy', change % 2 ? 'INUSE' : 'BUSY')
-  }
-  expect(await busy.client.history('device_state', 'PJSIP/old')).toMatchObject({
-    events: [],
-    since: '2030-01-01T00:00:00.000Z',
-  })
-  expect((await busy.client.history('device_state', 'PJSIP/kept')).events).toMatchObject([
-    { value: 'INUSE' },
-    { after: 'INUSE' },
-  ])
-  await busy.node.unset('device_state', 'PJSIP/kept')
-  expect(await busy.client.history('device_state', 'PJSIP/kept')).toMatchObject({
-    events: [{ value: null }, { before: 'INUSE', after: null }],
-    since: '2030-01-01T00:00:01.000Z',
+    expect(lines).toEqual([
+      ['gamma', 'INUSE'],
+      [null, 'INUSE'],
+      ['gamma', null],
+      ['INUSE', null],
+    ])
+    expect((await alpha.client.history('device_state', 'PJSIP/bob', new Date())).events).toEqual([])
   })
 })
 
-test('Prometheus finds nothing to correct in the metrics', async (t) => {
-  if (!has('promtool')) return t.skip()
-  const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
-  expect(metrics).toMatch(/^lampfield_messages_in_total [1-9]/m)
-  // It fails with its complaints as the message.
-  execFileSync('promtool', ['check', 'metrics'], {
-    input: metrics,
-    stdio: ['pipe', 'ignore', 'pipe'],
+describe('an event stream', () => {
+  test('resumes from Last-Event-ID, or else sends all states', async () => {
+    const reading = eventsUntil('"after":"BUSY"', '/events?pattern=Custom:*')
+    await expect.poll(async () => (await alpha.client.stats())['event_streams']).toBe(1)
+    await alpha.node.set('device_state', 'Custom:one', 'BUSY')
+    const lastEventId = /id: (\S+)\nevent: change/.exec(await reading)![1]!
+    await alpha.node.set('device_state', 'Custom:one', 'ONHOLD')
+    await alpha.node.set('device_state', 'Custom:one', 'INUSE')
+    const missed = await eventsUntil('"after":"INUSE"', '/events?pattern=Custom:*', {
+      'last-event-id': lastEventId,
+    })
+    expect(missed.match(/"after":"\w+"/g)).toEqual(['"after":"ONHOLD"', '"after":"INUSE"'])
+
+    const reset = await eventsUntil('"key":"Custom:one","value":"INUSE"', '/events', {
+      'last-event-id': 'another-run-7',
+    })
+    expect(reset).toContain('event: reset')
+
+    // A reader that breaks off before it has all states has no ID, so it gets them when it returns.
+    const [beginning] = (await eventsUntil('event: snapshot', '/events?snapshot=true')).split(
+      'event: snapshot',
+    )
+    expect(beginning).not.toContain('id: ')
+  })
+
+  test('gets keep-alives while only other devices change', async (t) => {
+    const clock: Clock = {
+      ...systemClock,
+      now: () => 50 * performance.now(),
+      after: (ms, task) => systemClock.after(ms / 50, task),
+    }
+    await using busy = await ServedNode.start('busy', [alpha, beta], { clock })
+    let count = 0
+    const change = (): void => void busy.node.set('device_state', `Custom:busy${count++}`, 'INUSE')
+    const changes = setInterval(change, 50)
+    t.onTestFinished(() => clearInterval(changes))
+
+    const { body } = await fetch(`${busy.url}/api/v1/events?pattern=Custom:quiet`)
+    let read = ''
+    for await (const part of body!) {
+      read += Buffer.from(part).toString()
+      if (read.split('\n\n').length > 4) break
+    }
+    clearInterval(changes)
+
+    // Lines without an event keep proxies from closing the connection.
+    expect(read).toMatch(/^retry: 1000\n(id: \S+\n\n){4,}$/)
+  })
+
+  test('ends with the event `end` when the node stops', async () => {
+    const delta = await ServedNode.start('delta', [alpha, beta])
+    const types: string[] = []
+    const events = await delta.client.events({ snapshot: true })
+    const reading = (async () => {
+      for await (const event of events) types.push(event.type)
+    })()
+    await expect.poll(() => types).toContain('snapshot')
+    await delta[Symbol.asyncDispose]()
+    await reading
+    expect(types.at(-1)).toBe('end')
+    await expect(delta.client.members()).rejects.toMatchObject({ code: 'not-running' })
+  })
+})
+
+describe('the control server', () => {
+  test('opens its HTTP port no later than its unix socket', async () => {
+    await using served = await ServedNode.start('gamma')
+    await served.server.stop()
+    const started = served.server.start({ host: '127.0.0.1', port: 0 })
+    while (!existsSync(socketPath(served.directory))) await setImmediate()
+    expect(served.server.url).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/)
+    await started
+  })
+
+  test('answers a wrong request with its status and remedy', async () => {
+    const wrong = async (path: string, method = 'GET', body?: string): Promise<unknown> =>
+      (await api(path, { method, ...(body && { body }) })).json()
+    expect(await wrong('/deviceStates/PJSIP/a?deviceState=green', 'PUT')).toMatchObject({
+      status: 400,
+      detail: expect.stringContaining('use one of UNKNOWN'),
+    })
+    expect(await wrong('/logLevel?level=loud', 'PUT')).toMatchObject({
+      status: 400,
+      detail: expect.stringContaining('error, warn, info, debug'),
+    })
+    expect(await wrong('/events?channel=presence')).toMatchObject({
+      status: 409,
+      code: 'channel-closed',
+    })
+    expect(await wrong('/history/PJSIP/a?channel=presence')).toMatchObject({
+      status: 409,
+      code: 'channel-closed',
+    })
+    expect(await wrong('/nothing')).toMatchObject({ status: 404, code: 'not-found' })
+    expect(await wrong('/deviceStates/100%')).toMatchObject({
+      status: 400,
+      code: 'invalid-argument',
+    })
+    expect(await wrong(`/deviceStates/${'x'.repeat(600)}?deviceState=INUSE`, 'PUT')).toMatchObject({
+      status: 400,
+    })
+    expect(await wrong('/deviceStates/a', 'PUT', 'x'.repeat(20_000))).toMatchObject({ status: 413 })
+    await expect(new ControlClient('/nowhere').node()).rejects.toMatchObject({
+      code: 'not-running',
+    })
+  })
+
+  test('refuses requests from other origins', async () => {
+    expect(await statusWith({ host: 'evil.example' })).toBe(403)
+    expect(await statusWith({ origin: 'http://evil.example' })).toBe(403)
+    expect(await statusWith({ origin: alpha.url })).toBe(200)
+  })
+
+  test('needs a private token file to listen beyond loopback', async () => {
+    await expect(alpha.server.useHttp({ host: '0.0.0.0', port: 0 })).rejects.toMatchObject({
+      code: 'invalid-argument',
+    })
+    const tokenFile = join(alpha.directory, 'token')
+    writeFileSync(tokenFile, 'a-secret-of-enough-characters\n', { mode: 0o644 })
+    await expect(
+      alpha.server.useHttp({ host: '0.0.0.0', port: 0, tokenFile }),
+    ).rejects.toMatchObject({ code: 'file-invalid' })
+    expect(await statusWith({})).toBe(200)
+  })
+
+  test('requires its token on all routes but the health check', async () => {
+    writeFileSync(join(alpha.directory, 'private'), 'a-secret-of-enough-characters\n', {
+      mode: 0o600,
+    })
+    await alpha.server.useHttp({
+      host: '127.0.0.1',
+      port: 0,
+      tokenFile: join(alpha.directory, 'private'),
+    })
+    expect(await statusWith({})).toBe(401)
+    expect(await statusWith({ authorization: 'Bearer wrong' })).toBe(401)
+    expect(await statusWith({}, '/healthz')).toBe(200)
+    expect(await statusWith({ authorization: 'Bearer a-secret-of-enough-characters' })).toBe(200)
+    expect(
+      await statusWith({ authorization: `Basic ${btoa('anyone:a-secret-of-enough-characters')}` }),
+    ).toBe(200)
+    await alpha.server.useHttp({ host: '127.0.0.1', port: 0 })
+  })
+})
+
+describe('the history', () => {
+  test('drops its oldest events when full, and reports since when it is complete', async () => {
+    let wallMs = Date.UTC(2030, 0, 1)
+    await using busy = await ServedNode.start('busy', [], {
+      clock: { ...systemClock, wallMs: () => wallMs },
+    })
+    await busy.node.set('device_state', 'PJSIP/old', 'INUSE')
+    wallMs += 1000
+    await busy.node.set('device_state', 'PJSIP/kept', 'INUSE')
+    // Each change makes two events, of 200,000.
+    for (let change = 0; change < 99_999; change += 1) {
+      void busy.node.set('device_state', 'PJSIP/busy', change % 2 ? 'INUSE' : 'BUSY')
+    }
+    expect(await busy.client.history('device_state', 'PJSIP/old')).toMatchObject({
+      events: [],
+      since: '2030-01-01T00:00:00.000Z',
+    })
+    expect((await busy.client.history('device_state', 'PJSIP/kept')).events).toMatchObject([
+      { value: 'INUSE' },
+      { after: 'INUSE' },
+    ])
+    await busy.node.unset('device_state', 'PJSIP/kept')
+    expect(await busy.client.history('device_state', 'PJSIP/kept')).toMatchObject({
+      events: [{ value: null }, { before: 'INUSE', after: null }],
+      since: '2030-01-01T00:00:01.000Z',
+    })
+  })
+})
+
+describe('the metrics', () => {
+  test('include all that the Grafana dashboard shows', async () => {
+    await beta.node.set('device_state', 'Custom:metrics', 'INUSE')
+    await alpha.node.until((node) => node.get('device_state', 'Custom:metrics'))
+    const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
+    const dashboard = readFileSync(
+      join(import.meta.dirname, '../../../src/control/grafana-dashboard.json'),
+      'utf8',
+    )
+    const names = new Set(dashboard.match(/\b(lampfield|process)_\w+/g))
+    expect(names.size).toBeGreaterThan(5)
+    for (const name of names) expect(metrics).toMatch(new RegExp(`^${name}[ {]`, 'm'))
+    expect(metrics).toMatch(/^lampfield_members\{status="alive"\} 1$/m)
+  })
+
+  test('have a histogram of replication delay for each server', async () => {
+    let aheadMs = 0
+    const clock: Clock = { ...systemClock, wallMs: () => Date.now() + aheadMs }
+    await using here = await ServedNode.start('here', [], { clock })
+    await using there = await ServedNode.start('the "other" \\', [here])
+    await here.node.until((node) => node.stats()['members_alive'] === 2)
+    const time = Date.now() + 100_000
+    for (const delayMs of [-50_000, 20_000, 30_000, 70_000]) {
+      aheadMs = time - Date.now() + delayMs
+      await there.node.set('device_state', `PJSIP/${delayMs}`, 'INUSE', { time })
+      await here.node.until((node) => node.get('device_state', `PJSIP/${delayMs}`))
+    }
+    const metrics = await (await fetch(`${here.url}/metrics`)).text()
+    const labels = `member="the \\"other\\" \\\\",entity="${there.node.entity}"`
+    const valueOf = (series: string): number =>
+      Number(metrics.split(`\nlampfield_change_seconds_${series}${labels}} `)[1]?.split('\n')[0])
+    expect(
+      ['bucket{le="0.005",', 'bucket{le="10",', 'bucket{le="+Inf",', 'count{'].map(valueOf),
+    ).toEqual([1, 1, 3, 3])
+    expect(valueOf('sum{')).toBeGreaterThanOrEqual(50)
+    expect(valueOf('sum{')).toBeLessThan(70)
+  })
+
+  test('pass promtool', async (t) => {
+    if (!has('promtool')) return t.skip()
+    const metrics = await (await fetch(`${alpha.url}/metrics`)).text()
+    expect(metrics).toMatch(/^lampfield_messages_in_total [1-9]/m)
+    // It fails with its complaints as the message.
+    execFileSync('promtool', ['check', 'metrics'], {
+      input: metrics,
+      stdio: ['pipe', 'ignore', 'pipe'],
+    })
   })
 })

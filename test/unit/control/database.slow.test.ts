@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, expect, test } from 'vitest'
+import { afterAll, describe, expect, test } from 'vitest'
 import { example, root } from '../../support/manual-pages.ts'
 import { ServedNode } from '../../support/served-node.ts'
 
@@ -13,60 +13,64 @@ const post = (key: string, value: string): Promise<Response> =>
   fetch(`${served.url}/db/${key}`, { method: 'POST', body: new URLSearchParams({ value }) })
 const text = async (key: string): Promise<string> => (await fetch(`${served.url}/db/${key}`)).text()
 
-test('a dialplan writes, reads and deletes a text, whatever signs it has', async () => {
-  for (const value of ['5001', '007', 'Zoë & "Jo" <b> ${SHELL(ls)} 100%;=,']) {
-    expect(await (await post('AMPUSER/104/name', value)).text()).toBe('ok')
-    expect(await text('AMPUSER/104/name')).toBe(value)
-  }
-  await served.client.putValue('AMPUSERS/1', '')
-  expect((await served.client.values('AMPUSER')).map(({ key }) => key)).toEqual([
-    'AMPUSER/104/name',
-  ])
-  expect(await served.client.value('AMPUSERS/1')).toEqual({ key: 'AMPUSERS/1', value: '' })
-  await post('AMPUSER/104/name', '')
-  expect(await text('AMPUSER/104/name')).toBe('')
-  expect(await served.client.deleteValue('AMPUSER/104/name')).toBe(false)
-})
-
-test.each([
-  ['desk', 'x', 'a family and a key'],
-  ['desk/', 'x', 'a family and a key'],
-  ['desk/1', 'two\nlines', 'control characters'],
-  ['desk/1', 'x'.repeat(1001), 'at most 1000 characters'],
-  ['CF/104', '0900123', 'set them in Asterisk'],
-])('the key %s with a wrong value or name is refused', async (key, value, reason) => {
-  const response = await post(key, value)
-  expect([response.status, await response.text()]).toEqual([400, ''])
-  await expect(served.client.putValue(key, value)).rejects.toThrow(reason)
-  expect(await text(key)).toBe('')
-})
-
-test('a lamp and a text end after ttlMs', async () => {
-  const { client, node } = served
-  const seen: unknown[] = []
-  node.addEventListener('change', ({ detail }) => seen.push(detail.after))
-  await client.setDeviceState('Custom:job', 'INUSE', 50)
-  await expect.poll(() => seen).toEqual(['INUSE', undefined])
-  await client.putValue('job/1', 'running', 50)
-  await expect.poll(() => seen).toEqual(['INUSE', undefined, 'running', undefined])
-})
-
-test('the example of the manual withdraws a state with its signal', () => {
-  const file = join(root, 'node_modules/.cache/signal.mts')
-  mkdirSync(join(file, '..'), { recursive: true })
-  writeFileSync(
-    file,
-    example('values.md', 'AbortController').replace(
-      "'lampfield'",
-      JSON.stringify(join(root, 'src/index.ts')),
-    ),
-  )
-  const output = execFileSync(process.execPath, ['--import', 'tsx', file], {
-    cwd: root,
-    encoding: 'utf8',
-    env: { NO_COLOR: '1' },
+describe('shared values over HTTP', () => {
+  test('are written, read and deleted by a dialplan, with any characters', async () => {
+    for (const value of ['5001', '007', 'Zoë & "Jo" <b> ${SHELL(ls)} 100%;=,']) {
+      expect(await (await post('AMPUSER/104/name', value)).text()).toBe('ok')
+      expect(await text('AMPUSER/104/name')).toBe(value)
+    }
+    await served.client.putValue('AMPUSERS/1', '')
+    expect((await served.client.values('AMPUSER')).map(({ key }) => key)).toEqual([
+      'AMPUSER/104/name',
+    ])
+    expect(await served.client.value('AMPUSERS/1')).toEqual({ key: 'AMPUSERS/1', value: '' })
+    await post('AMPUSER/104/name', '')
+    expect(await text('AMPUSER/104/name')).toBe('')
+    expect(await served.client.deleteValue('AMPUSER/104/name')).toBe(false)
   })
-  expect(output).toMatch(
-    /^\[\s+\{\s+key: 'Custom:door',\s+value: 'RINGING',\s+expiresAt: \d+\s+\}\s+\]\n$/,
-  )
+
+  test.each([
+    ['desk', 'x', 'a family and a key'],
+    ['desk/', 'x', 'a family and a key'],
+    ['desk/1', 'two\nlines', 'control characters'],
+    ['desk/1', 'x'.repeat(1001), 'at most 1000 characters'],
+    ['CF/104', '0900123', 'set them in Asterisk'],
+  ])('refuse an invalid key or value: %s (%#)', async (key, value, reason) => {
+    const response = await post(key, value)
+    expect([response.status, await response.text()]).toEqual([400, ''])
+    await expect(served.client.putValue(key, value)).rejects.toThrow(reason)
+    expect(await text(key)).toBe('')
+  })
+
+  test('expire after ttlMs, as states do', async () => {
+    const { client, node } = served
+    const seen: unknown[] = []
+    node.addEventListener('change', ({ detail }) => seen.push(detail.after))
+    await client.setDeviceState('Custom:job', 'INUSE', 50)
+    await expect.poll(() => seen).toEqual(['INUSE', undefined])
+    await client.putValue('job/1', 'running', 50)
+    await expect.poll(() => seen).toEqual(['INUSE', undefined, 'running', undefined])
+  })
+})
+
+describe("the manual's example of a signal", () => {
+  test('withdraws its state', () => {
+    const file = join(root, 'node_modules/.cache/signal.mts')
+    mkdirSync(join(file, '..'), { recursive: true })
+    writeFileSync(
+      file,
+      example('values.md', 'AbortController').replace(
+        "'lampfield'",
+        JSON.stringify(join(root, 'src/index.ts')),
+      ),
+    )
+    const output = execFileSync(process.execPath, ['--import', 'tsx', file], {
+      cwd: root,
+      encoding: 'utf8',
+      env: { NO_COLOR: '1' },
+    })
+    expect(output).toMatch(
+      /^\[\s+\{\s+key: 'Custom:door',\s+value: 'RINGING',\s+expiresAt: \d+\s+\}\s+\]\n$/,
+    )
+  })
 })

@@ -1,43 +1,50 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { deviceName } from '../../../src/model/device-name.ts'
 import { parseHint } from '../../../src/model/hint.ts'
 import { ServedNode } from '../../support/served-node.ts'
 
-test('a device has one name, in whatever case its beginning is typed', async () => {
-  const hints = new Map([['1234@default', parseHint('custom:night&pjsip/Alice')]])
-  await using served = await ServedNode.start('names', [], { hints: () => hints })
-  const { client, node } = served
-  await client.setDeviceState('custom:night', 'INUSE')
-  await client.setDeviceState('pjsip/Alice', 'BUSY')
-  expect(await client.deviceStates()).toEqual([
-    { name: 'Custom:night', state: 'INUSE' },
-    { name: 'PJSIP/Alice', state: 'BUSY' },
-  ])
-  expect(await client.deviceState('CUSTOM:night')).toEqual({ name: 'Custom:night', state: 'INUSE' })
-  expect(await client.hints()).toMatchObject([
-    { state: 'Busy', devices: [{ name: 'Custom:night' }, { name: 'PJSIP/Alice' }] },
-  ])
-  expect(await client.deviceStates('custom:*')).toHaveLength(1)
-  // Asterisk distinguishes the names of phones by case.
-  expect((await client.deviceState('PJSIP/alice')).state).toBe('INVALID')
-  expect(await client.unsetDeviceState('custom:night')).toBe(true)
+describe('a device name', () => {
+  test('is the same in any case of its technology prefix', async () => {
+    const hints = new Map([['1234@default', parseHint('custom:night&pjsip/Alice')]])
+    await using served = await ServedNode.start('names', [], { hints: () => hints })
+    const { client, node } = served
+    await client.setDeviceState('custom:night', 'INUSE')
+    await client.setDeviceState('pjsip/Alice', 'BUSY')
+    expect(await client.deviceStates()).toEqual([
+      { name: 'Custom:night', state: 'INUSE' },
+      { name: 'PJSIP/Alice', state: 'BUSY' },
+    ])
+    expect(await client.deviceState('CUSTOM:night')).toEqual({
+      name: 'Custom:night',
+      state: 'INUSE',
+    })
+    expect(await client.hints()).toMatchObject([
+      { state: 'Busy', devices: [{ name: 'Custom:night' }, { name: 'PJSIP/Alice' }] },
+    ])
+    expect(await client.deviceStates('custom:*')).toHaveLength(1)
+    // Asterisk distinguishes the names of phones by case.
+    expect((await client.deviceState('PJSIP/alice')).state).toBe('INVALID')
+    expect(await client.unsetDeviceState('custom:night')).toBe(true)
 
-  // A node of an earlier release publishes names as they were typed.
-  await node.set('device_state', 'custom:door', 'INUSE')
-  expect((await client.deviceState('custom:door')).state).toBe('INUSE')
-  await client.setDeviceState('custom:door', 'NOT_INUSE')
-  expect(await client.deviceStates('*:door')).toEqual([{ name: 'Custom:door', state: 'NOT_INUSE' }])
-})
+    // A node of an earlier release publishes names as they were typed.
+    await node.set('device_state', 'custom:door', 'INUSE')
+    expect((await client.deviceState('custom:door')).state).toBe('INUSE')
+    await client.setDeviceState('custom:door', 'NOT_INUSE')
+    expect(await client.deviceStates('*:door')).toEqual([
+      { name: 'Custom:door', state: 'NOT_INUSE' },
+    ])
+  })
 
-test('other names stay as they are written', () => {
-  for (const name of [
-    'PJSIP/alice',
-    'Custom:Night',
-    'unknown/x',
-    'custom',
-    '100',
-    'park:701@default',
-  ]) {
-    expect(deviceName(name)).toBe(name)
-  }
+  test('is otherwise left as written', () => {
+    for (const name of [
+      'PJSIP/alice',
+      'Custom:Night',
+      'unknown/x',
+      'custom',
+      '100',
+      'park:701@default',
+    ]) {
+      expect(deviceName(name)).toBe(name)
+    }
+  })
 })

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { ControlClient } from '../../../src/control/client/client.ts'
 import { parseRemoteNode } from '../../../src/control/client/remote.ts'
 import { cli, startNode, type StartedNode } from '../../support/cli.ts'
@@ -29,56 +29,60 @@ afterAll(() => node.stop())
 const clientWith = (file: string): ControlClient =>
   new ControlClient('', parseRemoteNode(url, file))
 
-test('the read-only token reads what the other token wrote, and the metrics', async () => {
-  await clientWith(tokenFile).putValue('desk/100', '5001')
+describe('the read-only token', () => {
+  test('reads values and metrics', async () => {
+    await clientWith(tokenFile).putValue('desk/100', '5001')
 
-  expect(await clientWith(readTokenFile).values()).toEqual([{ key: 'desk/100', value: '5001' }])
-  expect((await fetch(`${url}/metrics`, { headers })).status).toBe(200)
-})
+    expect(await clientWith(readTokenFile).values()).toEqual([{ key: 'desk/100', value: '5001' }])
+    expect((await fetch(`${url}/metrics`, { headers })).status).toBe(200)
+  })
 
-test('every route that changes something refuses the read-only token', async () => {
-  const description = await fetch(`${url}/api/v1/openapi.json`, { headers })
-  const { paths } = (await description.json()) as { paths: Record<string, object> }
-  const writes = Object.entries(paths).flatMap(([path, operations]) =>
-    Object.keys(operations).flatMap((method) => (method === 'get' ? [] : { path, method })),
-  )
-  expect(writes).toContainEqual({ path: '/api/v1/db', method: 'delete' })
+  test('is refused by every route that changes something', async () => {
+    const description = await fetch(`${url}/api/v1/openapi.json`, { headers })
+    const { paths } = (await description.json()) as { paths: Record<string, object> }
+    const writes = Object.entries(paths).flatMap(([path, operations]) =>
+      Object.keys(operations).flatMap((method) => (method === 'get' ? [] : { path, method })),
+    )
+    expect(writes).toContainEqual({ path: '/api/v1/db', method: 'delete' })
 
-  for (const { path, method } of writes) {
-    const { status } = await fetch(url + path.replace('{name}', 'desk/100'), { method, headers })
-    expect(status, `${method} ${path}`).toBe(403)
-  }
-})
+    for (const { path, method } of writes) {
+      const { status } = await fetch(url + path.replace('{name}', 'desk/100'), { method, headers })
+      expect(status, `${method} ${path}`).toBe(403)
+    }
+  })
 
-test('a large import with the read-only token is told why it is refused', async () => {
-  const values = Array.from({ length: 20_000 }, (_, n) => ({
-    key: `a/${n}`,
-    value: 'x'.repeat(900),
-  }))
+  test('is given as the reason when a large import is refused', async () => {
+    const values = Array.from({ length: 20_000 }, (_, n) => ({
+      key: `a/${n}`,
+      value: 'x'.repeat(900),
+    }))
 
-  await expect(clientWith(readTokenFile).importValues(values)).rejects.toThrow('token is read-only')
-})
+    await expect(clientWith(readTokenFile).importValues(values)).rejects.toThrow(
+      'token is read-only',
+    )
+  })
 
-test('a node with only the read-only token lets no request without it in', async () => {
-  await using served = await ServedNode.start('alone')
-  await served.server.useHttp({ host: '127.0.0.1', port: 0, readTokenFile })
+  test('is required even if it is the only token', async () => {
+    await using served = await ServedNode.start('alone')
+    await served.server.useHttp({ host: '127.0.0.1', port: 0, readTokenFile })
 
-  expect((await fetch(`${served.url}/api/v1/db/desk/1?value=1`, { method: 'PUT' })).status).toBe(
-    401,
-  )
-})
+    expect((await fetch(`${served.url}/api/v1/db/desk/1?value=1`, { method: 'PUT' })).status).toBe(
+      401,
+    )
+  })
 
-test('the same token in both files is refused', async () => {
-  await using served = await ServedNode.start('alone')
-  const options = { host: '127.0.0.1', port: 0, tokenFile, readTokenFile: tokenFile }
+  test('must differ from the token that writes', async () => {
+    await using served = await ServedNode.start('alone')
+    const options = { host: '127.0.0.1', port: 0, tokenFile, readTokenFile: tokenFile }
 
-  await expect(served.server.useHttp(options)).rejects.toMatchObject({ code: 'file-invalid' })
-})
+    await expect(served.server.useHttp(options)).rejects.toMatchObject({ code: 'file-invalid' })
+  })
 
-test('the check of the configuration reports a read-only token that cannot be read', async () => {
-  const config = join(directory, 'lampfield.conf')
-  writeFileSync(config, '[general]\nhttp = 8090\nhttp_read_token_file = nowhere\n')
+  test('is reported by config check if its file is unreadable', async () => {
+    const config = join(directory, 'lampfield.conf')
+    writeFileSync(config, '[general]\nhttp = 8090\nhttp_read_token_file = nowhere\n')
 
-  const { out } = await cli(['config', 'check', config])
-  expect(out).toContain(`${config}:3: the token file ${directory}/nowhere cannot be read`)
+    const { out } = await cli(['config', 'check', config])
+    expect(out).toContain(`${config}:3: the token file ${directory}/nowhere cannot be read`)
+  })
 })

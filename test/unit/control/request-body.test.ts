@@ -1,5 +1,5 @@
 /** Requests as common HTTP clients send them: nothing is stored as something else. */
-import { afterAll, beforeEach, expect, test } from 'vitest'
+import { afterAll, beforeEach, describe, expect, test } from 'vitest'
 import { ServedNode } from '../../support/served-node.ts'
 
 const served = await ServedNode.start('alpha')
@@ -20,96 +20,103 @@ async function send(route: string, body: string | Buffer, type = json) {
 const put = (body: string | Buffer, type?: string) => send('PUT /api/v1/db/a/b', body, type)
 const refusal = (remedy: string) => ({ status: 400, text: expect.stringContaining(remedy) })
 
-test.for([
-  [json, '{"value":"Zoë €"}'],
-  [json, '\ufeff{"value":"Zoë €"}'],
-  [`${json}; charset=ISO-8859-1`, latin1('{"value":"Zoë \x80"}')],
-  [`${json};charset="iso-8859-15"`, latin1('{"value":"Zoë \xa4"}')],
-  [`${json}; charset=utf-16`, Buffer.from('{"value":"Zoë €"}', 'utf16le')],
-  [`${json}; charset=utf-16`, Buffer.from('\ufeff{"value":"Zoë €"}', 'utf16le').swap16()],
-  [form, 'value=Zo%C3%AB+€'],
-  [`${form}; charset=windows-1252`, 'value=Zo%EB+%80'],
-] as const)('a body of the type %s is read in its charset (%#)', async ([type, body]) => {
-  await put(body, type)
-  expect(stored()).toBe('Zoë €')
-})
+describe('the charset of a request', () => {
+  test.for([
+    [json, '{"value":"Zoë €"}'],
+    [json, '\ufeff{"value":"Zoë €"}'],
+    [`${json}; charset=ISO-8859-1`, latin1('{"value":"Zoë \x80"}')],
+    [`${json};charset="iso-8859-15"`, latin1('{"value":"Zoë \xa4"}')],
+    [`${json}; charset=utf-16`, Buffer.from('{"value":"Zoë €"}', 'utf16le')],
+    [`${json}; charset=utf-16`, Buffer.from('\ufeff{"value":"Zoë €"}', 'utf16le').swap16()],
+    [form, 'value=Zo%C3%AB+€'],
+    [`${form}; charset=windows-1252`, 'value=Zo%EB+%80'],
+  ] as const)('a body of the type %s is read in its charset (%#)', async ([type, body]) => {
+    await put(body, type)
+    expect(stored()).toBe('Zoë €')
+  })
 
-test.for(['iso-8859-1', 'us-ascii', 'utf8mb4'])(
-  'UTF-8 that is declared as %s is still read as UTF-8',
-  async (charset) => {
-    await put('{"value":"Zoë"}', `${json}; charset=${charset}`)
+  test.for(['iso-8859-1', 'us-ascii', 'utf8mb4'])(
+    'UTF-8 that is declared as %s is still read as UTF-8',
+    async (charset) => {
+      await put('{"value":"Zoë"}', `${json}; charset=${charset}`)
+      expect(stored()).toBe('Zoë')
+    },
+  )
+
+  test('an import is read in its charset', async () => {
+    const body = latin1('{"values":[{"key":"a/b","value":"Zoë"}]}')
+    await send('POST /api/v1/db', body, `${json}; charset=iso-8859-1`)
     expect(stored()).toBe('Zoë')
-  },
-)
+  })
 
-test('an import is read in its charset', async () => {
-  const body = latin1('{"values":[{"key":"a/b","value":"Zoë"}]}')
-  await send('POST /api/v1/db', body, `${json}; charset=iso-8859-1`)
-  expect(stored()).toBe('Zoë')
-})
-
-test.for([
-  ['PUT /api/v1/db/a/b', '{"value":"Zoë"}', json],
-  ['PUT /api/v1/db/a/b', '{"value":"Zoë"}', `${json}; charset=utf-8`],
-  ['POST /api/v1/db', '{"values":[{"key":"a/b","value":"Zoë"}]}', json],
-  ['POST /db/a/b', 'value=Zo%EB', form],
-] as const)('%s refuses undeclared Latin-1 with the remedy (%#)', async ([route, body, type]) => {
-  expect(await send(route, latin1(body), type)).toEqual(refusal('charset=iso-8859-1'))
-  expect(stored()).toBeUndefined()
-})
-
-test('Latin-1 in the query is refused', async () => {
-  expect(await send('PUT /api/v1/db/a/b?value=Zo%EB', '')).toEqual(refusal('encode it as UTF-8'))
-})
-
-test.for(['null', '[null]', '12345678901234567890', '0.12345678901234567890'])(
-  'the value %s is refused, alone and in an import',
-  async (value) => {
-    const values = `{"values":[{"key":"a/b","value":${value}}]}`
-
-    expect(await put(`{"value":${value}}`)).toEqual(refusal('send it as a string'))
-    expect(await send('POST /api/v1/db', values)).toEqual(refusal('send it as a string'))
+  test.for([
+    ['PUT /api/v1/db/a/b', '{"value":"Zoë"}', json],
+    ['PUT /api/v1/db/a/b', '{"value":"Zoë"}', `${json}; charset=utf-8`],
+    ['POST /api/v1/db', '{"values":[{"key":"a/b","value":"Zoë"}]}', json],
+    ['POST /db/a/b', 'value=Zo%EB', form],
+  ] as const)('%s refuses undeclared Latin-1 with the remedy (%#)', async ([route, body, type]) => {
+    expect(await send(route, latin1(body), type)).toEqual(refusal('charset=iso-8859-1'))
     expect(stored()).toBeUndefined()
-  },
-)
+  })
 
-test.for(['5001', '1766908446.123456', 'true'])(
-  'the value %s is stored as it is',
-  async (value) => {
-    await put(`{"value":${value}}`)
-    expect(stored()).toBe(value)
-  },
-)
-
-test('the route of the dialplan refuses a long number', async () => {
-  const answer = await send('POST /db/a/b', '{"value":12345678901234567890}')
-  expect(answer).toEqual(refusal('send it as a string'))
+  test('Latin-1 in the query is refused', async () => {
+    expect(await send('PUT /api/v1/db/a/b?value=Zo%EB', '')).toEqual(refusal('encode it as UTF-8'))
+  })
 })
 
-test('the route of the dialplan deletes a key for null, as for an empty value', async () => {
-  await served.node.set('shared_db', 'a/b', 'x')
-  await send('POST /db/a/b', '{"value":null}')
-  expect(stored()).toBeUndefined()
-})
+describe('the value in a request', () => {
+  test.for(['null', '[null]', '12345678901234567890', '0.12345678901234567890'])(
+    'the value %s is refused, alone and in an import',
+    async (value) => {
+      const values = `{"values":[{"key":"a/b","value":${value}}]}`
 
-test('an empty body is the same as none', async () => {
-  await send('PUT /api/v1/db/a/b?value=100%', '')
-  expect(stored()).toBe('100%')
+      expect(await put(`{"value":${value}}`)).toEqual(refusal('send it as a string'))
+      expect(await send('POST /api/v1/db', values)).toEqual(refusal('send it as a string'))
+      expect(stored()).toBeUndefined()
+    },
+  )
 
-  await send('DELETE /api/v1/db/a/b', '')
-  expect(stored()).toBeUndefined()
-})
+  test.for(['5001', '1766908446.123456', 'true'])(
+    'the value %s is stored as it is',
+    async (value) => {
+      await put(`{"value":${value}}`)
+      expect(stored()).toBe(value)
+    },
+  )
 
-test('null for ttlMs is no expiry', async () => {
-  await put('{"value":"x","ttlMs":null}')
-  expect(await served.client.value('a/b')).toEqual({ key: 'a/b', value: 'x' })
-})
+  test('the route of the dialplan refuses a long number', async () => {
+    const answer = await send('POST /db/a/b', '{"value":12345678901234567890}')
+    expect(answer).toEqual(refusal('send it as a string'))
+  })
 
-test('null for a message count is missing, and not 0', async () => {
-  const answer = await send('PUT /api/v1/mailboxes/100', '{"oldMessages":null,"newMessages":1}')
-  expect(answer).toEqual(refusal('oldMessages'))
-})
+  test('the route of the dialplan deletes a key for null, as for an empty value', async () => {
+    await served.node.set('shared_db', 'a/b', 'x')
+    await send('POST /db/a/b', '{"value":null}')
+    expect(stored()).toBeUndefined()
+  })
 
-test.for(['{"value":', '{"value":"x","__proto__":{}}'])('the JSON %s is refused', async (body) => {
-  expect((await put(body)).status).toBe(400)
+  test('an empty body is the same as none', async () => {
+    await send('PUT /api/v1/db/a/b?value=100%', '')
+    expect(stored()).toBe('100%')
+
+    await send('DELETE /api/v1/db/a/b', '')
+    expect(stored()).toBeUndefined()
+  })
+
+  test('null for ttlMs is no expiry', async () => {
+    await put('{"value":"x","ttlMs":null}')
+    expect(await served.client.value('a/b')).toEqual({ key: 'a/b', value: 'x' })
+  })
+
+  test('null for a message count is missing, and not 0', async () => {
+    const answer = await send('PUT /api/v1/mailboxes/100', '{"oldMessages":null,"newMessages":1}')
+    expect(answer).toEqual(refusal('oldMessages'))
+  })
+
+  test.for(['{"value":', '{"value":"x","__proto__":{}}'])(
+    'the JSON %s is refused',
+    async (body) => {
+      expect((await put(body)).status).toBe(400)
+    },
+  )
 })

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import type { EntryView } from '../../../src/cluster/views.ts'
 import { sameNumberNote } from '../../../src/control/inspection/same-number.ts'
 
@@ -12,32 +12,40 @@ const entry = (name: string, key: string, value: string, counted = true): EntryV
   counted,
 })
 
-test('a phone that two servers can reach is named', () => {
-  expect(
-    sameNumberNote([entry('pbx2', 'PJSIP/100', 'NOT_INUSE'), entry('pbx1', 'PJSIP/100', 'INUSE')]),
-  ).toMatch(/^PJSIP\/100 can be reached on several servers \(pbx1, pbx2\)\./)
-  const many = [1, 2, 3, 4, 5, 6, 7].flatMap((number) =>
-    ['pbx1', 'pbx2'].map((name) => entry(name, `PJSIP/${number}`, 'BUSY')),
-  )
-  expect(sameNumberNote(many)).toContain('PJSIP/1, PJSIP/2, PJSIP/3, PJSIP/4, PJSIP/5 and 2 more')
-})
+describe('the note about duplicate extensions', () => {
+  test('lists a phone that is registered on two servers', () => {
+    expect(
+      sameNumberNote([
+        entry('pbx2', 'PJSIP/100', 'NOT_INUSE'),
+        entry('pbx1', 'PJSIP/100', 'INUSE'),
+      ]),
+    ).toMatch(/^PJSIP\/100 can be reached on several servers \(pbx1, pbx2\)\./)
+  })
 
-test.each([
-  ['its phone is at one server', 'PJSIP/100', 'UNAVAILABLE', true],
-  ['the other server is dead', 'PJSIP/100', 'INUSE', false],
-  ['it is a lamp', 'Custom:door', 'INUSE', true],
-])('nothing is said if %s', (_, key, value, counted) => {
-  expect(
-    sameNumberNote([entry('pbx1', key, 'NOT_INUSE'), entry('pbx2', key, value, counted)]),
-  ).toBeUndefined()
-})
+  test('lists five phones and counts the rest', () => {
+    const many = [1, 2, 3, 4, 5, 6, 7].flatMap((number) =>
+      ['pbx1', 'pbx2'].map((name) => entry(name, `PJSIP/${number}`, 'BUSY')),
+    )
+    expect(sameNumberNote(many)).toContain('PJSIP/1, PJSIP/2, PJSIP/3, PJSIP/4, PJSIP/5 and 2 more')
+  })
 
-test('the trunk that two servers have to a third one is no phone', () => {
-  const entries = ['pbx1', 'pbx2'].flatMap((name) => [
-    entry(name, 'PJSIP/pbx3', 'NOT_INUSE'),
-    entry(name, 'PJSIP/100', 'NOT_INUSE'),
-  ])
-  expect(sameNumberNote(entries, [{ name: 'pbx1' }, { name: 'pbx2' }, { name: 'pbx3' }])).toMatch(
-    /^PJSIP\/100 can be reached/,
-  )
+  test.each([
+    ['its phone is at one server', 'PJSIP/100', 'UNAVAILABLE', true],
+    ['the other server is dead', 'PJSIP/100', 'INUSE', false],
+    ['it is a lamp', 'Custom:door', 'INUSE', true],
+  ])('is absent if %s', (_, key, value, counted) => {
+    expect(
+      sameNumberNote([entry('pbx1', key, 'NOT_INUSE'), entry('pbx2', key, value, counted)]),
+    ).toBeUndefined()
+  })
+
+  test('ignores the trunks of two servers to a third', () => {
+    const entries = ['pbx1', 'pbx2'].flatMap((name) => [
+      entry(name, 'PJSIP/pbx3', 'NOT_INUSE'),
+      entry(name, 'PJSIP/100', 'NOT_INUSE'),
+    ])
+    expect(sameNumberNote(entries, [{ name: 'pbx1' }, { name: 'pbx2' }, { name: 'pbx3' }])).toMatch(
+      /^PJSIP\/100 can be reached/,
+    )
+  })
 })

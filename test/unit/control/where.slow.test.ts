@@ -1,98 +1,102 @@
 /** Questions that a dialplan and an administrator ask about one phone or mailbox. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { cli } from '../../support/cli.ts'
 import { ServedNode } from '../../support/served-node.ts'
 
-test('a dialplan that picks up a call gets only the servers where the phone rings', async () => {
-  await using alpha = await ServedNode.start('alpha')
-  await using beta = await ServedNode.start('beta', [alpha])
-  const where = async (query: string): Promise<string> =>
-    (await fetch(`${alpha.url}/where/PJSIP/101${query}`)).text()
-  await alpha.node.set('device_state', 'PJSIP/101', 'NOT_INUSE')
-  expect(await where('?ringing=true')).toBe('none')
-  await beta.node.set('device_state', 'PJSIP/101', 'RINGINUSE')
-  await expect.poll(() => where('')).toBe('alpha,beta')
-  expect(await where('?ringing=true')).toBe('beta')
+describe('the routes for the dialplan', () => {
+  test('list only the servers where a phone rings, for a call pickup', async () => {
+    await using alpha = await ServedNode.start('alpha')
+    await using beta = await ServedNode.start('beta', [alpha])
+    const where = async (query: string): Promise<string> =>
+      (await fetch(`${alpha.url}/where/PJSIP/101${query}`)).text()
+    await alpha.node.set('device_state', 'PJSIP/101', 'NOT_INUSE')
+    expect(await where('?ringing=true')).toBe('none')
+    await beta.node.set('device_state', 'PJSIP/101', 'RINGINUSE')
+    await expect.poll(() => where('')).toBe('alpha,beta')
+    expect(await where('?ringing=true')).toBe('beta')
+  })
+
+  test('answer an error with an empty body, unless JSON is accepted', async () => {
+    await using alpha = await ServedNode.start('alpha')
+    const [tokenFile, token] = [join(alpha.directory, 'token'), 'a-token-that-is-long-enough']
+    writeFileSync(tokenFile, token, { mode: 0o600 })
+    await alpha.server.useHttp({ host: '127.0.0.1', port: 0, tokenFile })
+    const ask = async (path: string, given: string, accept = '*/*'): Promise<unknown[]> => {
+      const response = await fetch(alpha.url + path, {
+        headers: { authorization: `Bearer ${given}`, accept },
+      })
+      return [response.status, await response.text()]
+    }
+    for (const path of ['/where/PJSIP/101', '/db/desk/104']) {
+      expect(await ask(path, 'wrong'), path).toEqual([401, ''])
+    }
+    for (const path of ['/where/PJSIP/101?ringing=maybe', '/where/%', '/db/%']) {
+      expect(await ask(path, token), path).toEqual([400, ''])
+    }
+    expect(await ask('/where/PJSIP/101', 'wrong', 'application/json')).toEqual([
+      401,
+      expect.stringContaining('give the token'),
+    ])
+    expect(await ask('/where/PJSIP/101?ringing=maybe', token, 'application/json')).toEqual([
+      400,
+      expect.stringContaining('ringing'),
+    ])
+    expect(await ask('/where', token)).toEqual([404, ''])
+    expect(await ask('/api/v1/where/PJSIP/101', 'wrong')).toEqual([
+      401,
+      expect.stringContaining('give the token'),
+    ])
+  })
 })
 
-test('a dialplan gets an empty body for each error, and a program gets the reason', async () => {
-  await using alpha = await ServedNode.start('alpha')
-  const [tokenFile, token] = [join(alpha.directory, 'token'), 'a-token-that-is-long-enough']
-  writeFileSync(tokenFile, token, { mode: 0o600 })
-  await alpha.server.useHttp({ host: '127.0.0.1', port: 0, tokenFile })
-  const ask = async (path: string, given: string, accept = '*/*'): Promise<unknown[]> => {
-    const response = await fetch(alpha.url + path, {
-      headers: { authorization: `Bearer ${given}`, accept },
-    })
-    return [response.status, await response.text()]
-  }
-  for (const path of ['/where/PJSIP/101', '/db/desk/104']) {
-    expect(await ask(path, 'wrong'), path).toEqual([401, ''])
-  }
-  for (const path of ['/where/PJSIP/101?ringing=maybe', '/where/%', '/db/%']) {
-    expect(await ask(path, token), path).toEqual([400, ''])
-  }
-  expect(await ask('/where/PJSIP/101', 'wrong', 'application/json')).toEqual([
-    401,
-    expect.stringContaining('give the token'),
-  ])
-  expect(await ask('/where/PJSIP/101?ringing=maybe', token, 'application/json')).toEqual([
-    400,
-    expect.stringContaining('ringing'),
-  ])
-  expect(await ask('/where', token)).toEqual([404, ''])
-  expect(await ask('/api/v1/where/PJSIP/101', 'wrong')).toEqual([
-    401,
-    expect.stringContaining('give the token'),
-  ])
-})
+describe('explain', () => {
+  test('shows an empty value as empty, without the note for phones', async () => {
+    await using alpha = await ServedNode.start('alpha')
+    await using beta = await ServedNode.start('beta', [alpha])
+    await beta.node.set('shared_db', 'CF/104', '0301')
+    await alpha.node.until((node) => node.get('shared_db', 'CF/104'))
+    await alpha.node.set('shared_db', 'CF/104', '')
+    const { out } = await cli(['explain', 'CF/104', '--data-dir', alpha.directory])
+    expect(out).toContain('CF/104 is empty.')
+    expect(out).not.toContain('different numbers')
+  })
 
-test('explain takes no value for a phone, and says that one is empty', async () => {
-  await using alpha = await ServedNode.start('alpha')
-  await using beta = await ServedNode.start('beta', [alpha])
-  await beta.node.set('shared_db', 'CF/104', '0301')
-  await alpha.node.until((node) => node.get('shared_db', 'CF/104'))
-  await alpha.node.set('shared_db', 'CF/104', '')
-  const { out } = await cli(['explain', 'CF/104', '--data-dir', alpha.directory])
-  expect(out).toContain('CF/104 is empty.')
-  expect(out).not.toContain('different numbers')
-})
+  test('prints the commands that clear the leftovers of a deleted extension, as check does', async () => {
+    await using alpha = await ServedNode.start('alpha')
+    await using beta = await ServedNode.start('beta', [alpha])
+    const ask = async (...args: string[]): Promise<string> =>
+      (await cli([...args, '--data-dir', alpha.directory])).out
+    await beta.node.set('mwi', '103@default', { newMessages: 0, oldMessages: 0 }, { time: 0 })
+    await beta.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
+    await alpha.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
+    await alpha.node.set('device_state', 'Custom:DND103', 'BUSY')
+    await alpha.node.set('mwi', '103@default', { newMessages: 1, oldMessages: 0 })
+    await expect.poll(() => ask('check')).toContain('different numbers')
+    expect(await ask('check')).not.toContain('deleted')
+    await alpha.node.unset('device_state', 'PJSIP/103')
+    const [lamp, mailbox] = [
+      'asterisk -rx "database del DND 103"; asterisk -rx "devstate change Custom:DND103 UNAVAILABLE"',
+      'lampfield mwi set 103@default 0 0',
+    ]
+    expect((await ask('check')).match(/(?<=deleted on alpha, run there: ).*/g)).toEqual([
+      lamp,
+      mailbox,
+    ])
+    expect([await ask('explain', 'Custom:DND103'), await ask('explain', '103@default')]).toEqual(
+      [lamp, mailbox].map((command) => expect.stringContaining(command)),
+    )
+    await ask(...mailbox.split(' ').slice(1))
+    await alpha.node.set('device_state', 'Custom:DND103', 'UNAVAILABLE')
+    expect(await ask('check')).not.toContain('deleted')
+  })
 
-test('check and explain name the commands that clear what a deleted extension has left', async () => {
-  await using alpha = await ServedNode.start('alpha')
-  await using beta = await ServedNode.start('beta', [alpha])
-  const ask = async (...args: string[]): Promise<string> =>
-    (await cli([...args, '--data-dir', alpha.directory])).out
-  await beta.node.set('mwi', '103@default', { newMessages: 0, oldMessages: 0 }, { time: 0 })
-  await beta.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
-  await alpha.node.set('device_state', 'PJSIP/103', 'NOT_INUSE')
-  await alpha.node.set('device_state', 'Custom:DND103', 'BUSY')
-  await alpha.node.set('mwi', '103@default', { newMessages: 1, oldMessages: 0 })
-  await expect.poll(() => ask('check')).toContain('different numbers')
-  expect(await ask('check')).not.toContain('deleted')
-  await alpha.node.unset('device_state', 'PJSIP/103')
-  const [lamp, mailbox] = [
-    'asterisk -rx "database del DND 103"; asterisk -rx "devstate change Custom:DND103 UNAVAILABLE"',
-    'lampfield mwi set 103@default 0 0',
-  ]
-  expect((await ask('check')).match(/(?<=deleted on alpha, run there: ).*/g)).toEqual([
-    lamp,
-    mailbox,
-  ])
-  expect([await ask('explain', 'Custom:DND103'), await ask('explain', '103@default')]).toEqual(
-    [lamp, mailbox].map((command) => expect.stringContaining(command)),
-  )
-  await ask(...mailbox.split(' ').slice(1))
-  await alpha.node.set('device_state', 'Custom:DND103', 'UNAVAILABLE')
-  expect(await ask('check')).not.toContain('deleted')
-})
-
-test('explain knows a mailbox by the name that mailboxes lists', async () => {
-  await using alpha = await ServedNode.start('alpha')
-  await alpha.node.set('mwi', '104@default', { newMessages: 3, oldMessages: 0 })
-  expect((await cli(['explain', '104@default', '--data-dir', alpha.directory])).out).toContain(
-    '104@default is 3 new, 0 old.',
-  )
+  test('finds a mailbox by its listed name', async () => {
+    await using alpha = await ServedNode.start('alpha')
+    await alpha.node.set('mwi', '104@default', { newMessages: 3, oldMessages: 0 })
+    expect((await cli(['explain', '104@default', '--data-dir', alpha.directory])).out).toContain(
+      '104@default is 3 new, 0 old.',
+    )
+  })
 })

@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { readConfiguration } from '../../../src/cli/configuration/configuration.ts'
 import { commands, commonFlags } from '../../../src/cli/program.ts'
 import { has, makeDirectory } from '../../support/machine.ts'
@@ -40,132 +40,139 @@ const linksOf = (path: string): { link: string; target: string; anchor: string |
     anchor,
   }))
 
-test('every link leads to a file and a heading', () => {
-  const broken = documents
-    .flatMap(linksOf)
-    .filter(
-      ({ target, anchor }) =>
-        !existsSync(join(root, target)) ||
-        (anchor !== undefined && !anchorsOf(target).includes(anchor)),
-    )
-  expect(broken.map(({ link }) => link)).toEqual([])
-})
-
-test('the npm package has every file that its pages link to', () => {
-  const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
-    cwd: root,
-    encoding: 'utf8',
+describe('the documentation', () => {
+  test('every link leads to a file and a heading', () => {
+    const broken = documents
+      .flatMap(linksOf)
+      .filter(
+        ({ target, anchor }) =>
+          !existsSync(join(root, target)) ||
+          (anchor !== undefined && !anchorsOf(target).includes(anchor)),
+      )
+    expect(broken.map(({ link }) => link)).toEqual([])
   })
-  const [{ files }] = Object.values(JSON.parse(listing)) as [{ files: { path: string }[] }]
-  const packed = files.map(({ path }) => path)
-  const links = documents.filter((path) => packed.includes(path)).flatMap(linksOf)
-  expect(packed).toContain('README.md')
-  expect(links.filter(({ target }) => !packed.includes(target)).map(({ link }) => link)).toEqual([])
-})
 
-test('README is short, and leads to every page', () => {
-  expect(read('README.md').trimEnd().split('\n').length).toBeLessThanOrEqual(100)
-  expect(manual.filter((path) => !read('README.md').includes(`(${path})`))).toEqual([])
-})
-
-test('lines have at most 120 characters, tables aside', () => {
-  const isLong = (line: string): boolean => line.length > 120 && !line.startsWith('|')
-  expect(documents.flatMap((path) => read(path).split('\n').filter(isLong))).toEqual([])
-})
-
-test('every command and flag that a page names exists', () => {
-  const unknown = written.flatMap((path) => {
-    const spans = [...proseOf(path).matchAll(/`(lampfield\s[^`]+)`/g)].map(([, span]) =>
-      span!.replaceAll(/\s+/g, ' '),
-    )
-    const scripts = blocksOf(path).filter(({ language }) => language === 'sh')
-    const lines = scripts.flatMap(
-      ({ text }) => text.match(/(?<=^|npx |[&|] )lampfield [^\n#&|>]+/gm) ?? [],
-    )
-    return [...spans, ...lines].filter((line) => {
-      const command = commands.find(({ usage }) =>
-        `${line} `.startsWith(`lampfield ${usage.replace(/ [<[].*/, '')} `),
-      )
-      const known = [
-        '--help',
-        '--version',
-        ...Object.keys({ ...commonFlags, ...command?.options }).map((flag) => flag.split(' ')[0]),
-      ]
-      return (
-        (command === undefined && !line.startsWith('lampfield -')) ||
-        line.match(/(?<= )--[\w-]+/g)?.some((flag) => !known.includes(flag))
-      )
+  test('the npm package has every file that its pages link to', () => {
+    const listing = execFileSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
+      cwd: root,
+      encoding: 'utf8',
     })
+    const [{ files }] = Object.values(JSON.parse(listing)) as [{ files: { path: string }[] }]
+    const packed = files.map(({ path }) => path)
+    const links = documents.filter((path) => packed.includes(path)).flatMap(linksOf)
+    expect(packed).toContain('README.md')
+    expect(links.filter(({ target }) => !packed.includes(target)).map(({ link }) => link)).toEqual(
+      [],
+    )
   })
-  expect(unknown).toEqual([])
-})
 
-test('every example of lampfield.conf is accepted', () => {
-  const config = join(directory, 'lampfield.conf')
-  const findings = written.flatMap((path) =>
-    blocksOf(path)
-      .filter(({ language }) => language === 'ini')
-      .flatMap(({ text }) => {
-        writeFileSync(config, text)
-        const { faults, warnings } = readConfiguration({ config }, {})
-        return [...faults, ...warnings].map(({ sentence }) => `${path}: ${sentence}`)
-      }),
-  )
-  expect(findings).toEqual([])
-})
-
-test('every other example is taken by a test, unless it is output', () => {
-  const calls = filesIn('test', '.ts').flatMap((path) => [
-    ...read(path).matchAll(/\bexample\(\s*'([^']+)',\s*'([^']+)',?\s*\)/g),
-  ])
-  const taken = calls.map(([, page, words]) => `${pathOf(page!)}\n${example(page!, words!)}`)
-  const blocks = written.flatMap((path) =>
-    blocksOf(path)
-      .filter(({ language }) => !['ini', 'text', 'mermaid'].includes(language))
-      .map(({ text }) => `${path}\n${text}`),
-  )
-  expect(blocks.filter((block) => !taken.includes(block))).toEqual([])
-})
-
-test('the presence program is the one that runs on three servers in e2e/library/examples.test.ts', () => {
-  expect(read('test/examples/presence.ts')).toContain(example('library.md', 'WebSocketServer'))
-})
-
-test('the alert rules are accepted by Prometheus, name metrics that exist, and fire', (t) => {
-  if (!has('promtool')) return t.skip()
-  const rules = example('monitoring.md', 'alert:')
-  for (const name of rules.match(/lampfield_\w+/g)!) {
-    expect(read('src/manual/reference/metrics.md')).toContain(`\`${name}\``)
-  }
-  const series = Object.entries({
-    'up{job="lampfield",instance="down"}': 0,
-    'up{job="lampfield",instance="well"}': 1,
-    'lampfield_members{status="dead",instance="missing"}': 1,
-    'lampfield_members{status="alive",instance="alone"}': 0,
-    'lampfield_members{status="dead",instance="well"}': 0,
-    'lampfield_members{status="alive",instance="well"}': 2,
-    'lampfield_alarms{instance="refused"}': 0,
-    'lampfield_asterisk_problems{instance="refused"}': 1,
-    'lampfield_alarms{instance="well"}': 0,
+  test('README has at most 100 lines', () => {
+    expect(read('README.md').trimEnd().split('\n').length).toBeLessThanOrEqual(100)
   })
-  const firing = ['down', 'missing', 'alone', 'refused'].map((instance) => ({
-    labels: `{instance="${instance}"}`,
-    value: 1,
-  }))
-  const check = {
-    input_series: series.map(([name, value]) => ({ series: name, values: `${value}+0x10` })),
-    promql_expr_test: [
-      {
-        expr: 'count by (instance) (ALERTS{alertstate="firing"})',
-        eval_time: '8m',
-        exp_samples: firing,
-      },
-    ],
-  }
-  writeFileSync(join(directory, 'rules.yml'), rules)
-  writeFileSync(
-    join(directory, 'test.yml'),
-    JSON.stringify({ rule_files: ['rules.yml'], tests: [{ interval: '1m', ...check }] }),
-  )
-  execFileSync('promtool', ['test', 'rules', 'test.yml'], { cwd: directory, stdio: 'pipe' })
+
+  test('README links to every page', () => {
+    expect(manual.filter((path) => !read('README.md').includes(`(${path})`))).toEqual([])
+  })
+
+  test('lines have at most 120 characters, tables aside', () => {
+    const isLong = (line: string): boolean => line.length > 120 && !line.startsWith('|')
+    expect(documents.flatMap((path) => read(path).split('\n').filter(isLong))).toEqual([])
+  })
+
+  test('every command and flag on a page exists', () => {
+    const unknown = written.flatMap((path) => {
+      const spans = [...proseOf(path).matchAll(/`(lampfield\s[^`]+)`/g)].map(([, span]) =>
+        span!.replaceAll(/\s+/g, ' '),
+      )
+      const scripts = blocksOf(path).filter(({ language }) => language === 'sh')
+      const lines = scripts.flatMap(
+        ({ text }) => text.match(/(?<=^|npx |[&|] )lampfield [^\n#&|>]+/gm) ?? [],
+      )
+      return [...spans, ...lines].filter((line) => {
+        const command = commands.find(({ usage }) =>
+          `${line} `.startsWith(`lampfield ${usage.replace(/ [<[].*/, '')} `),
+        )
+        const known = [
+          '--help',
+          '--version',
+          ...Object.keys({ ...commonFlags, ...command?.options }).map((flag) => flag.split(' ')[0]),
+        ]
+        return (
+          (command === undefined && !line.startsWith('lampfield -')) ||
+          line.match(/(?<= )--[\w-]+/g)?.some((flag) => !known.includes(flag))
+        )
+      })
+    })
+    expect(unknown).toEqual([])
+  })
+
+  test('every example of lampfield.conf is accepted', () => {
+    const config = join(directory, 'lampfield.conf')
+    const findings = written.flatMap((path) =>
+      blocksOf(path)
+        .filter(({ language }) => language === 'ini')
+        .flatMap(({ text }) => {
+          writeFileSync(config, text)
+          const { faults, warnings } = readConfiguration({ config }, {})
+          return [...faults, ...warnings].map(({ sentence }) => `${path}: ${sentence}`)
+        }),
+    )
+    expect(findings).toEqual([])
+  })
+
+  test('every other example is run by a test, unless it is output', () => {
+    const calls = filesIn('test', '.ts').flatMap((path) => [
+      ...read(path).matchAll(/\bexample\(\s*'([^']+)',\s*'([^']+)',?\s*\)/g),
+    ])
+    const taken = calls.map(([, page, words]) => `${pathOf(page!)}\n${example(page!, words!)}`)
+    const blocks = written.flatMap((path) =>
+      blocksOf(path)
+        .filter(({ language }) => !['ini', 'text', 'mermaid'].includes(language))
+        .map(({ text }) => `${path}\n${text}`),
+    )
+    expect(blocks.filter((block) => !taken.includes(block))).toEqual([])
+  })
+
+  test('the presence example is the program that is tested on three servers', () => {
+    expect(read('test/examples/presence.ts')).toContain(example('library.md', 'WebSocketServer'))
+  })
+
+  test('the alert rules fire in Prometheus, on metrics that exist', (t) => {
+    if (!has('promtool')) return t.skip()
+    const rules = example('monitoring.md', 'alert:')
+    for (const name of rules.match(/lampfield_\w+/g)!) {
+      expect(read('src/manual/reference/metrics.md')).toContain(`\`${name}\``)
+    }
+    const series = Object.entries({
+      'up{job="lampfield",instance="down"}': 0,
+      'up{job="lampfield",instance="well"}': 1,
+      'lampfield_members{status="dead",instance="missing"}': 1,
+      'lampfield_members{status="alive",instance="alone"}': 0,
+      'lampfield_members{status="dead",instance="well"}': 0,
+      'lampfield_members{status="alive",instance="well"}': 2,
+      'lampfield_alarms{instance="refused"}': 0,
+      'lampfield_asterisk_problems{instance="refused"}': 1,
+      'lampfield_alarms{instance="well"}': 0,
+    })
+    const firing = ['down', 'missing', 'alone', 'refused'].map((instance) => ({
+      labels: `{instance="${instance}"}`,
+      value: 1,
+    }))
+    const check = {
+      input_series: series.map(([name, value]) => ({ series: name, values: `${value}+0x10` })),
+      promql_expr_test: [
+        {
+          expr: 'count by (instance) (ALERTS{alertstate="firing"})',
+          eval_time: '8m',
+          exp_samples: firing,
+        },
+      ],
+    }
+    writeFileSync(join(directory, 'rules.yml'), rules)
+    writeFileSync(
+      join(directory, 'test.yml'),
+      JSON.stringify({ rule_files: ['rules.yml'], tests: [{ interval: '1m', ...check }] }),
+    )
+    execFileSync('promtool', ['test', 'rules', 'test.yml'], { cwd: directory, stdio: 'pipe' })
+  })
 })

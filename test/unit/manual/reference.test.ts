@@ -4,7 +4,7 @@
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { startNode } from '../../support/cli.ts'
 import { freePort, makeDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
@@ -17,28 +17,30 @@ const expectPage = (name: string, text: string): Promise<void> =>
     join(root, 'src/manual/reference', name),
   )
 
-test('the reference of commands is up to date', () => expectPage('commands.md', commandsPage()))
+describe('the generated reference is up to date', () => {
+  test('for commands', () => expectPage('commands.md', commandsPage()))
 
-test('the reference of settings is up to date', () => expectPage('settings.md', settingsPage()))
+  test('for settings', () => expectPage('settings.md', settingsPage()))
 
-test('the reference of the library is up to date', () => expectPage('library.md', libraryPage()))
+  test('for the library', () => expectPage('library.md', libraryPage()))
 
-test('the references of routes and metrics are up to date', async (t) => {
-  // The bridge has metrics of its own. Its Asterisk need not exist.
-  const config = join(directory, 'lampfield.conf')
-  writeFileSync(
-    config,
-    `[asterisk]\nmode = bridge\nsip_listen = ${await freePort()}\nasterisk = ${await freePort()}\n`,
-  )
-  const node = await startNode(join(directory, 'data'), [
-    '--config',
-    config,
-    '--http',
-    '127.0.0.1:0',
-  ])
-  t.onTestFinished(async () => void (await node.stop('SIGKILL')))
-  await until(() => node.log().includes('the page is at'))
-  const [url] = /http:\/\/[\d.:]+/.exec(node.log())!
-  await expectPage('http.md', httpPage(await (await fetch(`${url}/api/v1/openapi.json`)).json()))
-  await expectPage('metrics.md', metricsPage(await (await fetch(`${url}/metrics`)).text()))
+  test('for routes and metrics', async (t) => {
+    // The bridge has metrics of its own. Its Asterisk need not exist.
+    const config = join(directory, 'lampfield.conf')
+    writeFileSync(
+      config,
+      `[asterisk]\nmode = bridge\nsip_listen = ${await freePort()}\nasterisk = ${await freePort()}\n`,
+    )
+    const node = await startNode(join(directory, 'data'), [
+      '--config',
+      config,
+      '--http',
+      '127.0.0.1:0',
+    ])
+    t.onTestFinished(async () => void (await node.stop('SIGKILL')))
+    await until(() => node.log().includes('the page is at'))
+    const [url] = /http:\/\/[\d.:]+/.exec(node.log())!
+    await expectPage('http.md', httpPage(await (await fetch(`${url}/api/v1/openapi.json`)).json()))
+    await expectPage('metrics.md', metricsPage(await (await fetch(`${url}/metrics`)).text()))
+  })
 })

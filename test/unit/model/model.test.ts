@@ -7,7 +7,7 @@ import {
   type DeviceState,
 } from 'lampfield'
 import { assertReducerLaws } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { combineDeviceStates } from '../../../src/model/device-state.ts'
 import { parseEntityId } from '../../../src/model/entity-id.ts'
 import { hintState, parseHint } from '../../../src/model/hint.ts'
@@ -32,92 +32,127 @@ const pairs = `
   .split('\n')
   .map((row) => row.trim().split(/\s+/))
 
-test('device states are combined as in Asterisk: pairs in both orders, three states in any grouping, none', () => {
-  for (const [row, a] of deviceStates.entries()) {
-    for (const [column, b] of deviceStates.entries()) {
-      expect([a, b, combineDeviceStates([a, b])]).toEqual([a, b, pairs[row]![column]])
-      for (const c of deviceStates) {
-        expect(combineDeviceStates([combineDeviceStates([a, b]), c])).toBe(
-          combineDeviceStates([c, a, b]),
-        )
+describe('the aggregation of device states', () => {
+  test('equals that of Asterisk, in any order and grouping', () => {
+    for (const [row, a] of deviceStates.entries()) {
+      for (const [column, b] of deviceStates.entries()) {
+        expect([a, b, combineDeviceStates([a, b])]).toEqual([a, b, pairs[row]![column]])
+        for (const c of deviceStates) {
+          expect(combineDeviceStates([combineDeviceStates([a, b]), c])).toBe(
+            combineDeviceStates([c, a, b]),
+          )
+        }
       }
     }
-  }
-  expect(combineDeviceStates([])).toBe('INVALID')
-})
-
-test('all reducers depend on the entries alone', () => {
-  const state = (random: () => number): DeviceState =>
-    deviceStates[Math.floor(random() * deviceStates.length)]!
-  const count = (random: () => number): number => Math.floor(random() * 3)
-  assertReducerLaws(deviceStateReducer, state, { seed: 1 })
-  assertReducerLaws(latestReducer<DeviceState>(), state, { seed: 2 })
-  assertReducerLaws(
-    mailboxReducer,
-    (random) => ({ newMessages: count(random), oldMessages: count(random) }),
-    { seed: 3 },
-  )
-  for (const reducer of [sumReducer, maxReducer, minReducer]) {
-    assertReducerLaws(reducer, (random) => random() * 10, { seed: 4 })
-  }
-})
-
-test('of mailboxes that were reported for the first time, the one with waiting messages counts', () => {
-  const report = (entity: string, newMessages: number, time: number) => ({
-    entity,
-    value: { newMessages, oldMessages: 0 },
-    time,
   })
-  expect(mailboxReducer.reduce([report('a', 1, 0), report('b', 0, 0)]).newMessages).toBe(1)
-  expect(mailboxReducer.reduce([report('a', 1, 7), report('b', 0, 0)]).newMessages).toBe(1)
-  expect(mailboxReducer.reduce([report('a', 1, 7), report('b', 0, 8)]).newMessages).toBe(0)
-})
 
-test('a hint shows what its devices are doing, and a device without a state changes nothing', () => {
-  expect(parseHint('PJSIP/a & PJSIP/b,CustomPresence:x')).toEqual({
-    devices: ['PJSIP/a', 'PJSIP/b'],
-    presence: ['CustomPresence:x'],
+  test('is INVALID without any state', () => {
+    expect(combineDeviceStates([])).toBe('INVALID')
   })
-  expect(hintState(['RINGING', undefined, 'INUSE'])).toEqual({ code: 9, text: 'InUse&Ringing' })
-  expect(hintState([undefined])).toEqual({ code: 4, text: 'Unavailable' })
 })
 
-test('blanks that were pasted with a mailbox are no part of it', () => {
-  for (const pasted of ['100 ', ' 100@default', '\t100@default\r\n', '\u00a0100\u200b']) {
-    expect(parseMailbox(pasted)).toBe('100@default')
-  }
-  expect(parseMailbox(' front desk@office ')).toBe('front desk@office')
-  for (const wrong of [' ', '100@ ']) expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
+describe('reducers', () => {
+  test('pass assertReducerLaws', () => {
+    const state = (random: () => number): DeviceState =>
+      deviceStates[Math.floor(random() * deviceStates.length)]!
+    const count = (random: () => number): number => Math.floor(random() * 3)
+    assertReducerLaws(deviceStateReducer, state, { seed: 1 })
+    assertReducerLaws(latestReducer<DeviceState>(), state, { seed: 2 })
+    assertReducerLaws(
+      mailboxReducer,
+      (random) => ({ newMessages: count(random), oldMessages: count(random) }),
+      { seed: 3 },
+    )
+    for (const reducer of [sumReducer, maxReducer, minReducer]) {
+      assertReducerLaws(reducer, (random) => random() * 10, { seed: 4 })
+    }
+  })
+
+  test('prefer waiting messages among the first reports of a mailbox', () => {
+    const report = (entity: string, newMessages: number, time: number) => ({
+      entity,
+      value: { newMessages, oldMessages: 0 },
+      time,
+    })
+    expect(mailboxReducer.reduce([report('a', 1, 0), report('b', 0, 0)]).newMessages).toBe(1)
+    expect(mailboxReducer.reduce([report('a', 1, 7), report('b', 0, 0)]).newMessages).toBe(1)
+    expect(mailboxReducer.reduce([report('a', 1, 7), report('b', 0, 8)]).newMessages).toBe(0)
+  })
 })
 
-test('names are checked where they enter', () => {
-  expect(parseEntityId(' 02:AB:00:00:00:01 ')).toBe('02:ab:00:00:00:01')
-  for (const wrong of ['02:ab', '00:00:00:00:00:00', '02:ab:00:00:00:01:02', '']) {
-    expect(() => parseEntityId(wrong)).toThrow(/entity ID/)
-  }
-  expect(parseMailbox('100')).toBe('100@default')
-  expect(parseMailbox('alice@example.com@default')).toBe('alice@example.com@default')
-  for (const wrong of ['', '1@', '@default', 'a\nb', '1'.repeat(80)]) {
-    expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
-  }
-  expect(
-    [
-      nameFault('PJSIP/Zoë'),
-      nameFault('a\u2028b'),
-      nameFault('\ud800'),
-      nameFault('x'.repeat(513)),
-    ].map(Boolean),
-  ).toEqual([false, true, true, true])
-  expect([isCustom('custom:door'), isCustom('Custom:'), isCustom('PJSIP/custom:1')]).toEqual([
-    true,
-    false,
-    false,
-  ])
+describe('a hint', () => {
+  test('is parsed into devices and presence providers', () => {
+    expect(parseHint('PJSIP/a & PJSIP/b,CustomPresence:x')).toEqual({
+      devices: ['PJSIP/a', 'PJSIP/b'],
+      presence: ['CustomPresence:x'],
+    })
+  })
+
+  test('combines the states of those devices that have one', () => {
+    expect(hintState(['RINGING', undefined, 'INUSE'])).toEqual({ code: 9, text: 'InUse&Ringing' })
+    expect(hintState([undefined])).toEqual({ code: 4, text: 'Unavailable' })
+  })
 })
 
-test('patterns match as people expect, and no pattern is slow', () => {
-  const matches = matcher('PJSIP/*', '*-door', 'a*b*c')
-  expect(['PJSIP/', 'front-door', 'abc', 'a-b-b-c'].map(matches)).toEqual([true, true, true, true])
-  expect(['SIP/1', 'front-doors', 'acb', 'ab'].map(matches)).toEqual([false, false, false, false])
-  expect(matcher(`${'*a'.repeat(200)}b`)('a'.repeat(500))).toBe(false)
+describe('a name', () => {
+  test('of a mailbox loses the blanks that were pasted with it', () => {
+    for (const pasted of ['100 ', ' 100@default', '\t100@default\r\n', '\u00a0100\u200b']) {
+      expect(parseMailbox(pasted)).toBe('100@default')
+    }
+    expect(parseMailbox(' front desk@office ')).toBe('front desk@office')
+    for (const wrong of [' ', '100@ ']) {
+      expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
+    }
+  })
+
+  test('of an entity is six bytes, not all zero', () => {
+    expect(parseEntityId(' 02:AB:00:00:00:01 ')).toBe('02:ab:00:00:00:01')
+    for (const wrong of ['02:ab', '00:00:00:00:00:00', '02:ab:00:00:00:01:02', '']) {
+      expect(() => parseEntityId(wrong)).toThrow(/entity ID/)
+    }
+  })
+
+  test('of a mailbox needs a number, and gets the default context', () => {
+    expect(parseMailbox('100')).toBe('100@default')
+    expect(parseMailbox('alice@example.com@default')).toBe('alice@example.com@default')
+    for (const wrong of ['', '1@', '@default', 'a\nb', '1'.repeat(80)]) {
+      expect(() => parseMailbox(wrong)).toThrow('is not a mailbox')
+    }
+  })
+
+  test('is refused if it is too long or not printable', () => {
+    expect(
+      [
+        nameFault('PJSIP/Zoë'),
+        nameFault('a\u2028b'),
+        nameFault('\ud800'),
+        nameFault('x'.repeat(513)),
+      ].map(Boolean),
+    ).toEqual([false, true, true, true])
+  })
+
+  test('is that of a custom device if it begins with Custom: in any case', () => {
+    expect([isCustom('custom:door'), isCustom('Custom:'), isCustom('PJSIP/custom:1')]).toEqual([
+      true,
+      false,
+      false,
+    ])
+  })
+})
+
+describe('a pattern', () => {
+  test('matches any characters with *', () => {
+    const matches = matcher('PJSIP/*', '*-door', 'a*b*c')
+    expect(['PJSIP/', 'front-door', 'abc', 'a-b-b-c'].map(matches)).toEqual([
+      true,
+      true,
+      true,
+      true,
+    ])
+    expect(['SIP/1', 'front-doors', 'acb', 'ab'].map(matches)).toEqual([false, false, false, false])
+  })
+
+  test('with 200 wildcards does not backtrack without end', () => {
+    expect(matcher(`${'*a'.repeat(200)}b`)('a'.repeat(500))).toBe(false)
+  })
 })

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { makeDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
 
@@ -11,12 +11,14 @@ execFileSync('npx', ['tsx', 'src/packaging/notices.ts', file], { cwd: root })
 const [, ...notices] = readFileSync(file, 'utf8').split(/^={80}\n/m)
 const nameOf = (notice: string): string => notice.split(/\s/, 1)[0]!
 
-test.for(['libp2p', 'fastify', 'preact', 'classic-level', 'LevelDB', 'Snappy'])(
-  '%s has a notice',
-  (name) => expect(notices.map(nameOf)).toContain(name),
-)
+describe('the third-party notices', () => {
+  test.for(['libp2p', 'fastify', 'preact', 'classic-level', 'LevelDB', 'Snappy'])(
+    'include %s',
+    (name) => expect(notices.map(nameOf)).toContain(name),
+  )
 
-test('every heading has the terms of a licence, and not only a link to them', () => {
-  const withoutTerms = notices.filter((notice) => !/permission|permitted/i.test(notice))
-  expect(withoutTerms.map(nameOf)).toEqual([])
+  test('have the full terms of each licence', () => {
+    const withoutTerms = notices.filter((notice) => !/permission|permitted/i.test(notice))
+    expect(withoutTerms.map(nameOf)).toEqual([])
+  })
 })

@@ -3,7 +3,7 @@
  * `e2e/network/convergence.test.ts` real nodes.
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test, vi } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { within } from '../../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer, VirtualServer, ...VirtualServer[]]
@@ -63,163 +63,112 @@ async function startBranches(officeCount: number, branchCount: number, roundTrip
   return { cluster, offices, branches, line: lines[0]! }
 }
 
-test.for([7, 18])(
-  'invariants 1 and 14: two sites of %i converge over the one link between them, which forwards at once',
-  async (size) => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    const [here, there] = [namesOf(1, size), namesOf(size + 1, 2 * size)]
-    const line = cluster.hub.line(there)
-    line.isOut = true
-    for (const a of here) {
-      for (const b of there) {
-        if (a !== here[0] || b !== there[0]) cluster.hub.firewall(b, a)
-        cluster.hub.firewall(a, b)
+describe('a partly connected cluster', () => {
+  test.for([7, 18])(
+    'converges over the one link between two sites of %i (invariants 1 and 14)',
+    async (size) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const [here, there] = [namesOf(1, size), namesOf(size + 1, 2 * size)]
+      const line = cluster.hub.line(there)
+      line.isOut = true
+      for (const a of here) {
+        for (const b of there) {
+          if (a !== here[0] || b !== there[0]) cluster.hub.firewall(b, a)
+          cluster.hub.firewall(a, b)
+        }
       }
-    }
-    await cluster.add(size)
-    await cluster.add(1, { peers: ['server1'] })
-    await cluster.add(size - 1)
-    const { servers } = cluster
-    for (const server of servers) void light(server)
-    await cluster.pass(10_000)
-    line.isOut = false
-    await within(cluster, () => showAll(servers), 15_000, 100)
-    const losses = lossesOf(servers)
-    // Gossipsub takes 250 ms to change its mesh. What was published meanwhile is fetched hop by
-    // hop, after each heartbeat of its author.
-    await cluster.pass(250 + 3 * 200 * size)
-    for (const writer of [servers[size - 1]!, servers.at(-1)!]) {
-      void writer.node.set('device_state', writer.name, 'RINGING')
-      await cluster.pass(200)
-      for (const { node } of servers) expect(node.get('device_state', writer.name)).toBe('RINGING')
-    }
-    await cluster.pass(30_000)
-    expect(losses).toEqual([])
-    expect(
-      new Set(servers.map(({ node }) => node.leader('device_state', { servers: 2 * size })?.name)),
-    ).toEqual(new Set(['server1']))
-  },
-)
-
-test.for<[string, number, (a: number, b: number) => boolean]>([
-  ['a chain of 7', 7, (a, b) => b === a + 1],
-  ['a ring of 13', 13, (a, b) => b === a + 1 || b - a === 12],
-  ['a star of 20', 20, (a) => a === 0],
-  ['a tree of 15', 15, (a, b) => a === (b - 1) >> 1],
-  ['two full groups of 12 with one link', 24, (a, b) => a < 12 === b < 12 || (a === 5 && b === 17)],
-])(
-  'invariants 1, 5 and 10 without any forwarding: %s converges and keeps its states',
-  async ([, count, isEdge]) => {
-    const cluster = await startGraph(count, isEdge, false)
-    const { servers } = cluster
-    await within(cluster, () => showAll(servers), 40_000, 100)
-    await cluster.pass(5000)
-    const losses = lossesOf(servers)
-    const statuses = new Set<string>()
-    for (const { node } of servers) {
-      node.addEventListener('member', ({ detail }) => statuses.add(detail.to))
-    }
-    const last = servers.at(-1)!
-    void last.node.set('device_state', last.name, 'RINGING')
-    await cluster.pass(30_000)
-    expect([losses, [...statuses]]).toEqual([[], []])
-    for (const { node } of servers) expect(node.get('device_state', last.name)).toBe('RINGING')
-    last.kill({ power: true })
-    const others = servers.slice(0, -1)
-    await within(
-      cluster,
-      () => !others.some((each) => shows(each, last)),
-      2500 + 250 * Math.max(10, count),
-      100,
-    )
-  },
-)
-
-test.for([2, 3, 12])(
-  'invariant 9: of %i servers, one that stalls for 0.8 s of every 2 drops a dead leader, and no other',
-  async (count) => {
-    const cluster = await startGraph(count, () => true)
-    const [leader, observer] = cluster.servers as Servers
-    await cluster.pass(5000)
-    const losses = lossesOf(cluster.servers.slice(1))
-    for (let round = 0; round < 9; round += 1) {
-      if (round === 5) leader.kill({ power: true })
-      cluster.hub.pause(observer.name)
-      await cluster.pass(800)
-      cluster.hub.resume(observer.name)
-      await cluster.pass(1200)
-    }
-    expect(losses.sort()).toEqual(
-      namesOf(2, count)
-        .map((name) => `${name} lost server1`)
-        .sort(),
-    )
-    expect(observer.node.leader('device_state')?.name).toBe('server2')
-  },
-)
-
-test.for([8, 25])(
-  'changes of %i servers arrive at once after the head office has restarted, and a branch 3 s later',
-  async (count) => {
-    const { cluster, offices, branches } = await startBranches(1, count - 1)
-    const losses = lossesOf(branches.slice(1))
-    for (const server of [offices[0], branches[0]]) {
-      await server.stop({ returnMs: 5000 })
-      await start(server)
-      await cluster.pass(3000)
-    }
-    for (let round = 0; round < 20; round += 1) {
-      const state = round % 2 === 0 ? 'RINGING' : 'INUSE'
-      void branches[0].node.set('device_state', branches[0].name, state)
-      await cluster.pass(200)
-      for (const { node } of cluster.servers) {
-        expect(node.get('device_state', branches[0].name)).toBe(state)
+      await cluster.add(size)
+      await cluster.add(1, { peers: ['server1'] })
+      await cluster.add(size - 1)
+      const { servers } = cluster
+      for (const server of servers) void light(server)
+      await cluster.pass(10_000)
+      line.isOut = false
+      await within(cluster, () => showAll(servers), 15_000, 100)
+      const losses = lossesOf(servers)
+      // Gossipsub takes 250 ms to change its mesh. What was published meanwhile is fetched hop by
+      // hop, after each heartbeat of its author.
+      await cluster.pass(250 + 3 * 200 * size)
+      for (const writer of [servers[size - 1]!, servers.at(-1)!]) {
+        void writer.node.set('device_state', writer.name, 'RINGING')
+        await cluster.pass(200)
+        for (const { node } of servers) {
+          expect(node.get('device_state', writer.name)).toBe('RINGING')
+        }
       }
-      await cluster.pass(1300)
-    }
-    expect(losses).toEqual([])
-  },
-)
+      await cluster.pass(30_000)
+      expect(losses).toEqual([])
+      expect(
+        new Set(
+          servers.map(({ node }) => node.leader('device_state', { servers: 2 * size })?.name),
+        ),
+      ).toEqual(new Set(['server1']))
+    },
+  )
 
-test('two servers connect again when their link of 3 ms gets 2 s of delay', async () => {
-  const { cluster, offices, line } = await startBranches(1, 1, 3)
-  expect(offices[0].node.members()[1]!.distance).toBe('near')
-  ;[line.isOut, line.delayMs] = [true, 2000]
-  await cluster.pass(5000)
-  line.isOut = false
-  await within(cluster, () => showAll(cluster.servers), 60_000, 100)
-  const losses = lossesOf(cluster.servers)
-  await cluster.pass(60_000)
-  expect([losses, offices[0].node.members()[1]!.distance]).toEqual([[], 'far'])
+  test.for<[string, number, (a: number, b: number) => boolean]>([
+    ['a chain of 7', 7, (a, b) => b === a + 1],
+    ['a ring of 13', 13, (a, b) => b === a + 1 || b - a === 12],
+    ['a star of 20', 20, (a) => a === 0],
+    ['a tree of 15', 15, (a, b) => a === (b - 1) >> 1],
+    [
+      'two full groups of 12 with one link',
+      24,
+      (a, b) => a < 12 === b < 12 || (a === 5 && b === 17),
+    ],
+  ])(
+    'converges by anti-entropy alone in %s (invariants 1, 5 and 10)',
+    async ([, count, isEdge]) => {
+      const cluster = await startGraph(count, isEdge, false)
+      const { servers } = cluster
+      await within(cluster, () => showAll(servers), 40_000, 100)
+      await cluster.pass(5000)
+      const losses = lossesOf(servers)
+      const statuses = new Set<string>()
+      for (const { node } of servers) {
+        node.addEventListener('member', ({ detail }) => statuses.add(detail.to))
+      }
+      const last = servers.at(-1)!
+      void last.node.set('device_state', last.name, 'RINGING')
+      await cluster.pass(30_000)
+      expect([losses, [...statuses]]).toEqual([[], []])
+      for (const { node } of servers) expect(node.get('device_state', last.name)).toBe('RINGING')
+      last.kill({ power: true })
+      const others = servers.slice(0, -1)
+      await within(
+        cluster,
+        () => !others.some((each) => shows(each, last)),
+        2500 + 250 * Math.max(10, count),
+        100,
+      )
+    },
+  )
 })
 
-// The round trip decides when TCP retransmits. With 100 and 400 ms it just misses the end of an
-// outage of 5 s.
-test.for([
-  [10_000, 0, 40],
-  [10_000, 0, 170],
-  [0, 4000, 40],
-  [5000, 1000, 40],
-  [5000, 1000, 100],
-  [5000, 2000, 40],
-  [5000, 2000, 100],
-  [5000, 2000, 400],
-] as const)(
-  'invariant 10: no lamp goes out in an outage of %i ms and then %i ms of delay, at %i ms',
-  async ([outMs, delayMs, roundTripMs]) => {
-    const { cluster, line } = await startBranches(2, 2, roundTripMs)
-    const losses = lossesOf(cluster.servers)
-    for (let round = 0; round < 8; round += 1) {
-      line.isOut = true
-      await cluster.pass(outMs)
-      ;[line.isOut, line.delayMs] = [false, delayMs]
-      await cluster.pass(30_000)
-      line.delayMs = 0
-      await cluster.pass(20_000 + 2000 * cluster.random())
-    }
-    expect(losses).toEqual([])
-  },
-)
+describe('an overloaded server', () => {
+  test.for([2, 3, 12])(
+    'drops only the dead leader among %i, while it stalls 0.8 s of every 2 (invariant 9)',
+    async (count) => {
+      const cluster = await startGraph(count, () => true)
+      const [leader, observer] = cluster.servers as Servers
+      await cluster.pass(5000)
+      const losses = lossesOf(cluster.servers.slice(1))
+      for (let round = 0; round < 9; round += 1) {
+        if (round === 5) leader.kill({ power: true })
+        cluster.hub.pause(observer.name)
+        await cluster.pass(800)
+        cluster.hub.resume(observer.name)
+        await cluster.pass(1200)
+      }
+      expect(losses.sort()).toEqual(
+        namesOf(2, count)
+          .map((name) => `${name} lost server1`)
+          .sort(),
+      )
+      expect(observer.node.leader('device_state')?.name).toBe('server2')
+    },
+  )
+})
 
 /**
  * Two branches behind NAT. The last server reaches the head office only through the other one of
@@ -240,206 +189,280 @@ async function startBranchWithRelay(roundTripMs: number) {
   return { cluster, servers, line }
 }
 
-test.for([
-  ['during the handshake with the relay', () => startBranches(1, 2, 100), 20_000],
-  ['beyond a relay', () => startBranchWithRelay(250), 25_000],
-] as const)(
-  'invariant 10: branches keep the lamps of each other after an outage of 10 s, %s',
-  async ([, startCluster, calmMs]) => {
-    const { cluster, line } = await startCluster()
-    const losses = lossesOf(cluster.servers)
-    // A timeout ends before the new connection only if the outage begins at certain moments between
-    // two heartbeats.
-    for (let round = 0; round < 30; round += 1) {
+describe('the states of an unreachable branch (invariant 5)', () => {
+  test('are dropped after 15 s beyond a relay', async () => {
+    const { cluster, servers, line } = await startBranchWithRelay(100)
+    const [, otherBranch, , relayed] = servers
+    for (let round = 0; round < 10; round += 1) {
       line.isOut = true
-      await cluster.pass(10_000)
+      await cluster.pass(15_500)
+      expect([shows(otherBranch, relayed), shows(relayed, otherBranch)]).toEqual([false, false])
       line.isOut = false
-      await cluster.pass(calmMs + 2000 * cluster.random())
+      await cluster.pass(30_000 + 2000 * cluster.random())
+      expect(showAll(servers)).toBe(true)
     }
-    expect(losses).toEqual([])
-  },
-)
+  })
 
-test('invariant 5: the states beyond a relay end after 15 s if the outage lasts', async () => {
-  const { cluster, servers, line } = await startBranchWithRelay(100)
-  const [, otherBranch, , relayed] = servers
-  for (let round = 0; round < 10; round += 1) {
+  test('are dropped after 15 s, although an outage has delayed pings on another link', async () => {
+    const { cluster, branches, line } = await startBranches(1, 3)
+    const [, dead, viewer] = branches
+    dead.kill({ power: true })
+    await cluster.pass(6000)
     line.isOut = true
-    await cluster.pass(15_500)
-    expect([shows(otherBranch, relayed), shows(relayed, otherBranch)]).toEqual([false, false])
-    line.isOut = false
-    await cluster.pass(30_000 + 2000 * cluster.random())
-    expect(showAll(servers)).toBe(true)
-  }
-})
-
-test('invariant 5: the states of a dead branch end after 15 s, although pings on another link have waited for an outage', async () => {
-  const { cluster, branches, line } = await startBranches(1, 3)
-  const [, dead, viewer] = branches
-  dead.kill({ power: true })
-  await cluster.pass(6000)
-  line.isOut = true
-  await cluster.pass(5000)
-  line.isOut = false
-  await cluster.pass(4500)
-  expect(shows(viewer, dead)).toBe(false)
-})
-
-test('invariant 5: the states of a dead branch end after 15 s, although a neighbour restarts and asks for a minute', async () => {
-  const { cluster, offices, branches } = await startBranches(2, 2)
-  branches[0].kill({ power: true })
-  await cluster.pass(1000)
-  await offices[1].stop({ returnMs: 60_000 })
-  await cluster.pass(14_500)
-  for (const viewer of [offices[0], branches[1]]) {
-    expect([shows(viewer, branches[0]), shows(viewer, offices[1])]).toEqual([false, true])
-  }
-})
-
-test('a server that restarts during the planned restart of another one has the states of that one when it has joined', async () => {
-  const cluster = await startGraph(3, () => true)
-  const [a, b, c] = cluster.servers as Servers
-  await cluster.pass(5000)
-  await a.stop({ returnMs: 30_000 })
-  await b.stop({ returnMs: 5000 })
-  await start(b)
-  await within(cluster, () => b.node.hasJoined(), 10_000, 10)
-  expect(shows(b, a)).toBe(true)
-  await cluster.pass(31_000)
-  expect([shows(b, a), shows(c, a)]).toEqual([false, false])
-})
-
-test.for([
-  { changes: 2, isForwarding: true },
-  { changes: 500, isForwarding: false },
-])(
-  'a server joins with the states of one that it cannot reach and that makes $changes quick changes',
-  async ({ changes, isForwarding }) => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    cluster.hub.isForwarding = isForwarding
-    for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
-    await cluster.add(1)
-    const [busy] = (await cluster.add(1, { peers: ['server1'] })) as Servers
     await cluster.pass(5000)
-    for (let count = 0; count < changes; count += 1) {
-      cluster.clock.after(
-        20 * count,
-        () => void busy.node.set('device_state', busy.name, count % 2 === 0 ? 'RINGING' : 'INUSE'),
-      )
+    line.isOut = false
+    await cluster.pass(4500)
+    expect(shows(viewer, dead)).toBe(false)
+  })
+
+  test('are dropped after 15 s, although a neighbour announces a restart of a minute', async () => {
+    const { cluster, offices, branches } = await startBranches(2, 2)
+    branches[0].kill({ power: true })
+    await cluster.pass(1000)
+    await offices[1].stop({ returnMs: 60_000 })
+    await cluster.pass(14_500)
+    for (const viewer of [offices[0], branches[1]]) {
+      expect([shows(viewer, branches[0]), shows(viewer, offices[1])]).toEqual([false, true])
     }
-    const [joiner] = (await cluster.add(1, { peers: ['server1'] })) as Servers
-    await within(cluster, () => joiner.node.hasJoined(), 10_000, 5)
-    expect(shows(joiner, busy)).toBe(true)
-  },
-)
-
-test('invariant 14: a server joins, although its only neighbour loses power between the handshake and its first message', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [first, joiner] = [...(await cluster.add(1)), ...(await cluster.add(1))] as Servers
-  const onConnect = vi
-    .spyOn(first.network.handlers!, 'onConnect')
-    .mockImplementation(() => first.kill({ power: true }))
-  await within(cluster, () => joiner.node.hasJoined(), 10_000, 100)
-  expect(onConnect).toHaveBeenCalledOnce()
-})
-
-test('invariant 10: a planned restart is no crash, although the server is pinged after its goodbye and its port then refuses', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [stays, restarts] = (await cluster.add(2)) as Servers
-  await light(restarts)
-  await cluster.pass(5000)
-  const losses = lossesOf([stays])
-  vi.spyOn(stays.network, 'isRefused').mockResolvedValue(true)
-  // A busy machine takes its time to close the connections.
-  const close = restarts.network.stop.bind(restarts.network)
-  vi.spyOn(restarts.network, 'stop').mockImplementation(() => cluster.pass(500).then(close))
-  await restarts.stop({ returnMs: 10_000 })
-  await cluster.pass(5000)
-  expect(losses).toEqual([])
-})
-
-test('a server that is back from a planned restart is reported as alive again', async () => {
-  const cluster = await startGraph(2, () => true)
-  const [a, b] = cluster.servers as Servers
-  await cluster.pass(5000)
-  const statuses: string[] = []
-  b.node.addEventListener('member', ({ detail }) => statuses.push(detail.to))
-  await a.stop({ returnMs: 5000 })
-  await start(a)
-  await cluster.pass(5000)
-  expect(statuses).toEqual(['suspect', 'alive'])
-})
-
-test('a partition of days heals, although only one side can dial, and has the address from a server that is gone', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const options = { heartbeatMs: 60_000, mdns: false }
-  const line = cluster.hub.line(['server3', 'server4'], { nat: true })
-  cluster.hub.line(['server2'])
-  const [guide, office] = [
-    ...(await cluster.add(1, options)),
-    ...(await cluster.add(1, { ...options, peers: ['server1'] })),
-  ] as Servers
-  const branches = (await cluster.add(2, { ...options, peers: ['server1'] })) as Servers
-  await cluster.pass(300_000)
-  await guide.stop()
-  line.isOut = true
-  await cluster.pass(2 * 86_400_000)
-  // Each side knows that it misses the other.
-  for (const { node } of [office, branches[0]]) {
-    expect((await cluster.letRun(node.check())).agreed).toBe(false)
-  }
-  for (const server of [office, ...branches]) {
-    server.kill()
-    await start(server)
-  }
-  await cluster.pass(60_000)
-  line.isOut = false
-  await within(cluster, () => showAll([office, ...branches]), 60_000, 100)
-})
-
-test('invariant 15: a check does not agree while a server waits for the states of its peer', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  cluster.hub.line(['server2'], { roundTripMs: 2000 })
-  await cluster.add(1)
-  const [branch] = (await cluster.add(1, { peers: ['server1'] })) as Servers
-  const report = await cluster.letRun(branch.node.check())
-  expect(report).toMatchObject({
-    agreed: false,
-    alarms: [expect.stringContaining('has not joined')],
   })
 })
 
-test('a check looks again at a relayed server that is suspect for a moment', async () => {
-  const cluster = await startGraph(3, (a, b) => b === a + 1)
-  const [a, , c] = cluster.servers as Servers
-  await cluster.pass(5000)
-  cluster.hub.pause(c.name)
-  await within(cluster, () => a.node.members()[2]!.status === 'suspect', 3000, 10)
-  const report = a.node.check()
-  await cluster.pass(10)
-  cluster.hub.resume(c.name)
-  expect(await cluster.letRun(report)).toMatchObject({ agreed: true })
+describe('a joining server', () => {
+  test('gets the states of a server that is in a planned restart', async () => {
+    const cluster = await startGraph(3, () => true)
+    const [a, b, c] = cluster.servers as Servers
+    await cluster.pass(5000)
+    await a.stop({ returnMs: 30_000 })
+    await b.stop({ returnMs: 5000 })
+    await start(b)
+    await within(cluster, () => b.node.hasJoined(), 10_000, 10)
+    expect(shows(b, a)).toBe(true)
+    await cluster.pass(31_000)
+    expect([shows(b, a), shows(c, a)]).toEqual([false, false])
+  })
+
+  test.for([
+    { changes: 2, isForwarding: true },
+    { changes: 500, isForwarding: false },
+  ])(
+    'gets the states of a relayed server that makes $changes quick changes',
+    async ({ changes, isForwarding }) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      cluster.hub.isForwarding = isForwarding
+      for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
+      await cluster.add(1)
+      const [busy] = (await cluster.add(1, { peers: ['server1'] })) as Servers
+      await cluster.pass(5000)
+      for (let count = 0; count < changes; count += 1) {
+        cluster.clock.after(
+          20 * count,
+          () =>
+            void busy.node.set('device_state', busy.name, count % 2 === 0 ? 'RINGING' : 'INUSE'),
+        )
+      }
+      const [joiner] = (await cluster.add(1, { peers: ['server1'] })) as Servers
+      await within(cluster, () => joiner.node.hasJoined(), 10_000, 5)
+      expect(shows(joiner, busy)).toBe(true)
+    },
+  )
+
+  test('joins although its only neighbour loses power right after the handshake (invariant 14)', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [first, joiner] = [...(await cluster.add(1)), ...(await cluster.add(1))] as Servers
+    const onConnect = vi
+      .spyOn(first.network.handlers!, 'onConnect')
+      .mockImplementation(() => first.kill({ power: true }))
+    await within(cluster, () => joiner.node.hasJoined(), 10_000, 100)
+    expect(onConnect).toHaveBeenCalledOnce()
+  })
 })
 
-test('invariant 15: a check names a neighbour that has the states of a server that this one does not hear', async () => {
-  const cluster = await startGraph(3, (a, b) => b === a + 1)
-  const [a, b] = cluster.servers as Servers
-  await cluster.pass(5000)
-  // The neighbour neither forwards nor passes anything on, as releases before 0.5 can.
-  const { onRequest, onMessage } = b.network.handlers!
-  b.network.handlers = {
-    ...b.network.handlers!,
-    onMessage: (data, neighbour) => onMessage(data, neighbour) && false,
-    onRequest: (peer, data) => [...onRequest(peer, data)].slice(0, 2),
-  }
-  a.kill()
-  a.disk.clear()
-  await start(a)
-  await cluster.pass(10_000)
-  const { agreed, members } = await cluster.letRun(a.node.check())
-  expect(agreed).toBe(false)
-  expect(members[0]!.findings).toEqual([
-    expect.stringContaining('that this node does not hear'),
-    'it shows "INUSE" for "server3" in device_state, and this node nothing',
-  ])
+describe('a planned restart', () => {
+  test.for([8, 25])(
+    'of the head office and then a branch does not delay changes among %i servers',
+    async (count) => {
+      const { cluster, offices, branches } = await startBranches(1, count - 1)
+      const losses = lossesOf(branches.slice(1))
+      for (const server of [offices[0], branches[0]]) {
+        await server.stop({ returnMs: 5000 })
+        await start(server)
+        await cluster.pass(3000)
+      }
+      for (let round = 0; round < 20; round += 1) {
+        const state = round % 2 === 0 ? 'RINGING' : 'INUSE'
+        void branches[0].node.set('device_state', branches[0].name, state)
+        await cluster.pass(200)
+        for (const { node } of cluster.servers) {
+          expect(node.get('device_state', branches[0].name)).toBe(state)
+        }
+        await cluster.pass(1300)
+      }
+      expect(losses).toEqual([])
+    },
+  )
+
+  test('is not taken for a crash when a ping after the goodbye finds the port closed (invariant 10)', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [stays, restarts] = (await cluster.add(2)) as Servers
+    await light(restarts)
+    await cluster.pass(5000)
+    const losses = lossesOf([stays])
+    vi.spyOn(stays.network, 'isRefused').mockResolvedValue(true)
+    // A busy machine takes its time to close the connections.
+    const close = restarts.network.stop.bind(restarts.network)
+    vi.spyOn(restarts.network, 'stop').mockImplementation(() => cluster.pass(500).then(close))
+    await restarts.stop({ returnMs: 10_000 })
+    await cluster.pass(5000)
+    expect(losses).toEqual([])
+  })
+
+  test('is reported as suspect, then alive', async () => {
+    const cluster = await startGraph(2, () => true)
+    const [a, b] = cluster.servers as Servers
+    await cluster.pass(5000)
+    const statuses: string[] = []
+    b.node.addEventListener('member', ({ detail }) => statuses.push(detail.to))
+    await a.stop({ returnMs: 5000 })
+    await start(a)
+    await cluster.pass(5000)
+    expect(statuses).toEqual(['suspect', 'alive'])
+  })
+})
+
+describe('a WAN link', () => {
+  test('reconnects after its round trip grows from 3 ms to 2 s', async () => {
+    const { cluster, offices, line } = await startBranches(1, 1, 3)
+    expect(offices[0].node.members()[1]!.distance).toBe('near')
+    ;[line.isOut, line.delayMs] = [true, 2000]
+    await cluster.pass(5000)
+    line.isOut = false
+    await within(cluster, () => showAll(cluster.servers), 60_000, 100)
+    const losses = lossesOf(cluster.servers)
+    await cluster.pass(60_000)
+    expect([losses, offices[0].node.members()[1]!.distance]).toEqual([[], 'far'])
+  })
+
+  // The round trip decides when TCP retransmits. With 100 and 400 ms it just misses the end of an
+  // outage of 5 s.
+  test.for([
+    [10_000, 0, 40],
+    [10_000, 0, 170],
+    [0, 4000, 40],
+    [5000, 1000, 40],
+    [5000, 1000, 100],
+    [5000, 2000, 40],
+    [5000, 2000, 100],
+    [5000, 2000, 400],
+  ] as const)(
+    'loses no state in an outage of %i ms followed by %i ms of delay, at %i ms (invariant 10)',
+    async ([outMs, delayMs, roundTripMs]) => {
+      const { cluster, line } = await startBranches(2, 2, roundTripMs)
+      const losses = lossesOf(cluster.servers)
+      for (let round = 0; round < 8; round += 1) {
+        line.isOut = true
+        await cluster.pass(outMs)
+        ;[line.isOut, line.delayMs] = [false, delayMs]
+        await cluster.pass(30_000)
+        line.delayMs = 0
+        await cluster.pass(20_000 + 2000 * cluster.random())
+      }
+      expect(losses).toEqual([])
+    },
+  )
+
+  test.for([
+    ['during the handshake with the relay', () => startBranches(1, 2, 100), 20_000],
+    ['beyond a relay', () => startBranchWithRelay(250), 25_000],
+  ] as const)(
+    'loses no state between branches in an outage of 10 s, %s (invariant 10)',
+    async ([, startCluster, calmMs]) => {
+      const { cluster, line } = await startCluster()
+      const losses = lossesOf(cluster.servers)
+      // A timeout ends before the new connection only if the outage begins at certain moments
+      // between two heartbeats.
+      for (let round = 0; round < 30; round += 1) {
+        line.isOut = true
+        await cluster.pass(10_000)
+        line.isOut = false
+        await cluster.pass(calmMs + 2000 * cluster.random())
+      }
+      expect(losses).toEqual([])
+    },
+  )
+
+  test('heals after days, although only one side can dial and its seed is gone', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const options = { heartbeatMs: 60_000, mdns: false }
+    const line = cluster.hub.line(['server3', 'server4'], { nat: true })
+    cluster.hub.line(['server2'])
+    const [guide, office] = [
+      ...(await cluster.add(1, options)),
+      ...(await cluster.add(1, { ...options, peers: ['server1'] })),
+    ] as Servers
+    const branches = (await cluster.add(2, { ...options, peers: ['server1'] })) as Servers
+    await cluster.pass(300_000)
+    await guide.stop()
+    line.isOut = true
+    await cluster.pass(2 * 86_400_000)
+    // Each side knows that it misses the other.
+    for (const { node } of [office, branches[0]]) {
+      expect((await cluster.letRun(node.check())).agreed).toBe(false)
+    }
+    for (const server of [office, ...branches]) {
+      server.kill()
+      await start(server)
+    }
+    await cluster.pass(60_000)
+    line.isOut = false
+    await within(cluster, () => showAll([office, ...branches]), 60_000, 100)
+  })
+})
+
+describe('check', () => {
+  test('does not agree while the server has not joined (invariant 15)', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 2000 })
+    await cluster.add(1)
+    const [branch] = (await cluster.add(1, { peers: ['server1'] })) as Servers
+    const report = await cluster.letRun(branch.node.check())
+    expect(report).toMatchObject({
+      agreed: false,
+      alarms: [expect.stringContaining('has not joined')],
+    })
+  })
+
+  test('retries a relayed server that is briefly suspect', async () => {
+    const cluster = await startGraph(3, (a, b) => b === a + 1)
+    const [a, , c] = cluster.servers as Servers
+    await cluster.pass(5000)
+    cluster.hub.pause(c.name)
+    await within(cluster, () => a.node.members()[2]!.status === 'suspect', 3000, 10)
+    const report = a.node.check()
+    await cluster.pass(10)
+    cluster.hub.resume(c.name)
+    expect(await cluster.letRun(report)).toMatchObject({ agreed: true })
+  })
+
+  test('reports a neighbour that has states of a server unknown here (invariant 15)', async () => {
+    const cluster = await startGraph(3, (a, b) => b === a + 1)
+    const [a, b] = cluster.servers as Servers
+    await cluster.pass(5000)
+    // The neighbour neither forwards nor passes anything on, as releases before 0.5 can.
+    const { onRequest, onMessage } = b.network.handlers!
+    b.network.handlers = {
+      ...b.network.handlers!,
+      onMessage: (data, neighbour) => onMessage(data, neighbour) && false,
+      onRequest: (peer, data) => [...onRequest(peer, data)].slice(0, 2),
+    }
+    a.kill()
+    a.disk.clear()
+    await start(a)
+    await cluster.pass(10_000)
+    const { agreed, members } = await cluster.letRun(a.node.check())
+    expect(agreed).toBe(false)
+    expect(members[0]!.findings).toEqual([
+      expect.stringContaining('that this node does not hear'),
+      'it shows "INUSE" for "server3" in device_state, and this node nothing',
+    ])
+  })
 })

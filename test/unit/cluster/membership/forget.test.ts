@@ -1,64 +1,66 @@
 import { VirtualCluster } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { within } from '../../../support/virtual-wait.ts'
 
-test('a server that was taken away leaves the lists of all servers, and can come back', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b, c] = await cluster.add(3)
-  await cluster.settle()
-  const namesAt = (server = a): string[] => server!.node.members().map(({ name }) => name)
-  await expect(a!.node.forget('server3')).rejects.toThrow('server3 is alive')
-  expect(await a!.node.forget('server9')).toBe(false)
-  void c!.node.set('device_state', 'PJSIP/carol', 'INUSE')
-  void c!.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
-  void c!.node.set('mwi', '200@default', { newMessages: 2, oldMessages: 0 })
-  await cluster.pass(100)
-  c!.kill()
-  await cluster.pass(10_000)
-  const boxesAt = (server = a): string[] => server!.node.list('mwi').map(({ key }) => key)
-  expect(boxesAt(b)).toEqual(['100@default', '200@default'])
-  // The same mail is stored for two servers.
-  void b!.node.set('mwi', '200@default', { newMessages: 2, oldMessages: 0 })
-  await cluster.pass(100)
+describe('forget', () => {
+  test('removes a dead server and its mailboxes everywhere, until it returns', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b, c] = await cluster.add(3)
+    await cluster.settle()
+    const namesAt = (server = a): string[] => server!.node.members().map(({ name }) => name)
+    await expect(a!.node.forget('server3')).rejects.toThrow('server3 is alive')
+    expect(await a!.node.forget('server9')).toBe(false)
+    void c!.node.set('device_state', 'PJSIP/carol', 'INUSE')
+    void c!.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
+    void c!.node.set('mwi', '200@default', { newMessages: 2, oldMessages: 0 })
+    await cluster.pass(100)
+    c!.kill()
+    await cluster.pass(10_000)
+    const boxesAt = (server = a): string[] => server!.node.list('mwi').map(({ key }) => key)
+    expect(boxesAt(b)).toEqual(['100@default', '200@default'])
+    // The same mail is stored for two servers.
+    void b!.node.set('mwi', '200@default', { newMessages: 2, oldMessages: 0 })
+    await cluster.pass(100)
 
-  expect([...a!.node.entries('device_state', '*', { server: 'server3' })]).toMatchObject([
-    { key: 'PJSIP/carol', value: 'INUSE', status: 'dead', counted: false },
-  ])
-  const report = await cluster.letRun(a!.node.check())
-  expect(report).toMatchObject({
-    agreed: false,
-    members: [{ verdict: 'agrees' }, { name: 'server3', verdict: 'unreachable' }],
+    expect([...a!.node.entries('device_state', '*', { server: 'server3' })]).toMatchObject([
+      { key: 'PJSIP/carol', value: 'INUSE', status: 'dead', counted: false },
+    ])
+    const report = await cluster.letRun(a!.node.check())
+    expect(report).toMatchObject({
+      agreed: false,
+      members: [{ verdict: 'agrees' }, { name: 'server3', verdict: 'unreachable' }],
+    })
+
+    expect(await a!.node.forget('Server3')).toBe(true)
+    await cluster.pass(1000)
+    expect([namesAt(a), namesAt(b)]).toEqual([
+      ['server1', 'server2'],
+      ['server2', 'server1'],
+    ])
+    expect([boxesAt(a), boxesAt(b)]).toEqual([['200@default'], ['200@default']])
+    expect((await cluster.letRun(b!.node.check())).agreed).toBe(true)
+
+    await c!.start()
+    await cluster.settle()
+    expect(namesAt(b)).toEqual(['server2', 'server1', 'server3'])
   })
 
-  expect(await a!.node.forget('Server3')).toBe(true)
-  await cluster.pass(1000)
-  expect([namesAt(a), namesAt(b)]).toEqual([
-    ['server1', 'server2'],
-    ['server2', 'server1'],
-  ])
-  expect([boxesAt(a), boxesAt(b)]).toEqual([['200@default'], ['200@default']])
-  expect((await cluster.letRun(b!.node.check())).agreed).toBe(true)
-
-  await c!.start()
-  await cluster.settle()
-  expect(namesAt(b)).toEqual(['server2', 'server1', 'server3'])
-})
-
-test('a server that was forgotten while it was only cut off is a member again afterwards, and is missed the next time', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b, c] = await cluster.add(3)
-  await cluster.settle()
-  const seenAt = (server = a): string | undefined =>
-    server!.node.members().find(({ name }) => name === 'server3')?.status
-  cluster.hub.partition(['server1', 'server2'], ['server3'])
-  await cluster.until(() => seenAt(a) === 'dead' && seenAt(b) === 'dead', 30_000)
-  await a!.node.forget('server3')
-  await cluster.pass(1000)
-  expect([seenAt(a), seenAt(b)]).toEqual([undefined, undefined])
-  cluster.hub.heal()
-  await within(cluster, () => seenAt(a) === 'alive' && seenAt(b) === 'alive', 60_000)
-  await cluster.pass(5000)
-  c!.kill()
-  await cluster.pass(10_000)
-  expect([seenAt(a), seenAt(b)]).toEqual(['dead', 'dead'])
+  test('has no lasting effect on a server that was only behind a partition', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b, c] = await cluster.add(3)
+    await cluster.settle()
+    const seenAt = (server = a): string | undefined =>
+      server!.node.members().find(({ name }) => name === 'server3')?.status
+    cluster.hub.partition(['server1', 'server2'], ['server3'])
+    await cluster.until(() => seenAt(a) === 'dead' && seenAt(b) === 'dead', 30_000)
+    await a!.node.forget('server3')
+    await cluster.pass(1000)
+    expect([seenAt(a), seenAt(b)]).toEqual([undefined, undefined])
+    cluster.hub.heal()
+    await within(cluster, () => seenAt(a) === 'alive' && seenAt(b) === 'alive', 60_000)
+    await cluster.pass(5000)
+    c!.kill()
+    await cluster.pass(10_000)
+    expect([seenAt(a), seenAt(b)]).toEqual(['dead', 'dead'])
+  })
 })

@@ -1,20 +1,22 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
 import { within } from '../../../support/virtual-wait.ts'
 
-// To connect all pairs of 200 servers takes minutes, so one cluster serves all checks.
-test.for([100, 200] as const)(
-  '%s servers need little traffic, drop a silent one within 3 s, and see a change and a crash',
-  async (count) => {
-    const cluster = await expectDropWithLittleTraffic(count)
-    const [silent, first, ...others] = cluster.servers
-    const areAll = (state: string | undefined): boolean =>
-      others.every(({ node }) => node.get('device_state', 'PJSIP/bob') === state)
-    void first!.node.set('device_state', 'PJSIP/bob', 'INUSE')
-    await within(cluster, () => areAll('INUSE'), 2000, 10)
-    expect(await cluster.letRun(first!.node.forget(silent!.name))).toBe(true)
-    expect(await cluster.letRun(first!.node.check())).toMatchObject({ agreed: true })
-    first!.kill()
-    await within(cluster, () => areAll(undefined), 60_000, 500)
-  },
-)
+describe('a large cluster', () => {
+  // To connect all pairs of 200 servers takes minutes, so one cluster serves all checks.
+  test.for([100, 200] as const)(
+    'of %s servers replicates and detects failures with little traffic',
+    async (count) => {
+      const cluster = await expectDropWithLittleTraffic(count)
+      const [silent, first, ...others] = cluster.servers
+      const areAll = (state: string | undefined): boolean =>
+        others.every(({ node }) => node.get('device_state', 'PJSIP/bob') === state)
+      void first!.node.set('device_state', 'PJSIP/bob', 'INUSE')
+      await within(cluster, () => areAll('INUSE'), 2000, 10)
+      expect(await cluster.letRun(first!.node.forget(silent!.name))).toBe(true)
+      expect(await cluster.letRun(first!.node.check())).toMatchObject({ agreed: true })
+      first!.kill()
+      await within(cluster, () => areAll(undefined), 60_000, 500)
+    },
+  )
+})

@@ -1,6 +1,6 @@
 /** A standby is a member like any other, and a pair has one vote. */
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 
 const startAsStandby = (server: VirtualServer): Promise<void> =>
   server.start({ prepare: async () => server.node.standBy(true) })
@@ -20,121 +20,127 @@ async function startPair(prepare?: (cluster: VirtualCluster) => void, peers: str
 const listOf = ({ node }: VirtualServer): string[] =>
   node.members().map(({ name, status, standby }) => `${name} ${status}${standby ? ' standby' : ''}`)
 
-test('invariant 14: a branch joins, although another one behind NAT has a standby pair', async () => {
-  const lines = ({ hub }: VirtualCluster): void => {
-    for (const site of [['server2'], ['server3', 'server4']]) hub.line(site, { nat: true })
-  }
-  const { cluster, y } = await startPair(lines, ['server1'])
-  await y.stop()
-  await y.start()
-  expect(await cluster.letRun(y.node.settled())).toMatchObject({ agreed: true })
-  expect(listOf(y)).toEqual([
-    'server2 self',
-    'server1 alive',
-    'server3 alive',
-    'server4 alive standby',
-  ])
-})
-
-test.for(['stands by', 'takes over', 'takes over after a restart of its side'])(
-  'a partition between the servers of a pair leaves one leader, when the standby %s',
-  async (what) => {
-    const { cluster, x, y, active, standby } = await startPair()
-    cluster.hub.partition([x.name, active.name], [y.name, standby.name])
-    for (const server of what.includes('restart') ? [y, standby] : []) {
-      server.kill()
-      await server.start()
+describe('a standby pair', () => {
+  test('behind NAT does not keep another branch from joining (invariant 14)', async () => {
+    const lines = ({ hub }: VirtualCluster): void => {
+      for (const site of [['server2'], ['server3', 'server4']]) hub.line(site, { nat: true })
     }
-    standby.node.standBy(what === 'stands by')
-    await cluster.pass(10_000)
-    const leaders = cluster.servers.map(
-      ({ node }) => node.leader('device_state', { servers: 3 })?.name,
-    )
-    expect(leaders).toEqual([x.name, undefined, x.name, undefined])
-  },
-)
-
-test('a server that has taken over counts as soon as its partner, which started later, stands by', async () => {
-  const { cluster, x, active: earlier, standby: later } = await startPair()
-  void earlier.node.set('device_state', 'PJSIP/alice', 'INUSE')
-  void later.node.set('device_state', 'PJSIP/alice', 'RINGING')
-  // Several rounds, so that no heartbeat of the earlier one can happen to mend it each time.
-  for (let round = 0; round < 5; round += 1) {
-    later.node.standBy(false)
-    await cluster.pass(1300)
-    expect(x.node.get('device_state', 'PJSIP/alice')).toBe('RINGING')
-    later.node.standBy(true)
-    await cluster.pass(50)
-    expect(x.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
-  }
-})
-
-test('a pair keeps its share of a majority when either of its servers is down', async () => {
-  for (const down of ['active', 'standby'] as const) {
-    const { cluster, x, y, ...pair } = await startPair()
+    const { cluster, y } = await startPair(lines, ['server1'])
     await y.stop()
-    pair[down].kill({ power: true })
+    await y.start()
+    expect(await cluster.letRun(y.node.settled())).toMatchObject({ agreed: true })
+    expect(listOf(y)).toEqual([
+      'server2 self',
+      'server1 alive',
+      'server3 alive',
+      'server4 alive standby',
+    ])
+  })
+
+  test.for(['stands by', 'takes over', 'takes over after a restart of its side'])(
+    'leaves one leader when a partition splits it and the standby %s',
+    async (what) => {
+      const { cluster, x, y, active, standby } = await startPair()
+      cluster.hub.partition([x.name, active.name], [y.name, standby.name])
+      for (const server of what.includes('restart') ? [y, standby] : []) {
+        server.kill()
+        await server.start()
+      }
+      standby.node.standBy(what === 'stands by')
+      await cluster.pass(10_000)
+      const leaders = cluster.servers.map(
+        ({ node }) => node.leader('device_state', { servers: 3 })?.name,
+      )
+      expect(leaders).toEqual([x.name, undefined, x.name, undefined])
+    },
+  )
+
+  test('shows the states of its earlier server as soon as the later one stands by', async () => {
+    const { cluster, x, active: earlier, standby: later } = await startPair()
+    void earlier.node.set('device_state', 'PJSIP/alice', 'INUSE')
+    void later.node.set('device_state', 'PJSIP/alice', 'RINGING')
+    // Several rounds, so that no heartbeat of the earlier one can happen to mend it each time.
+    for (let round = 0; round < 5; round += 1) {
+      later.node.standBy(false)
+      await cluster.pass(1300)
+      expect(x.node.get('device_state', 'PJSIP/alice')).toBe('RINGING')
+      later.node.standBy(true)
+      await cluster.pass(50)
+      expect(x.node.get('device_state', 'PJSIP/alice')).toBe('INUSE')
+    }
+  })
+
+  test('keeps its vote when either of its servers is down', async () => {
+    for (const down of ['active', 'standby'] as const) {
+      const { cluster, x, y, ...pair } = await startPair()
+      await y.stop()
+      pair[down].kill({ power: true })
+      await cluster.pass(5000)
+      expect(x.node.leader('device_state', { servers: 2 })?.name).toBe(x.name)
+    }
+  })
+})
+
+describe('a standby', () => {
+  test('is reported as dead from a power loss until it returns', async () => {
+    const { cluster, x, y, active, standby } = await startPair()
+    const events = [x, active].map(({ node }) => {
+      const seen: string[] = []
+      node.addEventListener(
+        'member',
+        ({ detail }) => void (detail.to === 'suspect' || seen.push(`${detail.name} ${detail.to}`)),
+      )
+      node.addEventListener('alarm', ({ detail }) => seen.push(`${detail.kind} ${detail.phase}`))
+      return seen
+    })
+    standby.kill({ power: true })
+    await cluster.pass(10_000)
+    for (const seen of events) {
+      expect(seen.splice(0)).toEqual(['server4 dead', 'partner-missing begun'])
+    }
+    expect(listOf(x)).toContain('server4 dead standby')
+    // A server that has never met the standby misses it too.
+    await y.stop()
+    await y.start()
     await cluster.pass(5000)
-    expect(x.node.leader('device_state', { servers: 2 })?.name).toBe(x.name)
-  }
-})
-
-test('a standby that loses power is listed as dead, with an event and an alarm, until it is back', async () => {
-  const { cluster, x, y, active, standby } = await startPair()
-  const events = [x, active].map(({ node }) => {
-    const seen: string[] = []
-    node.addEventListener(
-      'member',
-      ({ detail }) => void (detail.to === 'suspect' || seen.push(`${detail.name} ${detail.to}`)),
-    )
-    node.addEventListener('alarm', ({ detail }) => seen.push(`${detail.kind} ${detail.phase}`))
-    return seen
+    expect(await cluster.letRun(y.node.check())).toMatchObject({
+      agreed: false,
+      alarms: [
+        expect.stringMatching(/^server4, the other server of the standby pair with server3/),
+      ],
+    })
+    for (const seen of events) seen.length = 0
+    await startAsStandby(standby)
+    await cluster.pass(10_000)
+    for (const seen of events) expect(seen).toEqual(['server4 alive', 'partner-missing over'])
+    expect(listOf(x)).toEqual([
+      'server1 self',
+      'server2 alive',
+      'server3 alive',
+      'server4 alive standby',
+    ])
   })
-  standby.kill({ power: true })
-  await cluster.pass(10_000)
-  for (const seen of events) {
-    expect(seen.splice(0)).toEqual(['server4 dead', 'partner-missing begun'])
-  }
-  expect(listOf(x)).toContain('server4 dead standby')
-  // A server that has never met the standby misses it too.
-  await y.stop()
-  await y.start()
-  await cluster.pass(5000)
-  expect(await cluster.letRun(y.node.check())).toMatchObject({
-    agreed: false,
-    alarms: [expect.stringMatching(/^server4, the other server of the standby pair with server3/)],
+
+  test('raises no alarm once it is stopped or forgotten', async () => {
+    const { cluster, x, y, active, standby } = await startPair()
+    await active.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
+    await standby.stop()
+    await cluster.pass(5000)
+    expect(listOf(x)).toContain('server4 left standby')
+    expect(await cluster.letRun(x.node.check())).toMatchObject({ agreed: true, alarms: [] })
+
+    await startAsStandby(standby)
+    await cluster.pass(5000)
+    standby.kill({ power: true })
+    await cluster.pass(5000)
+    await y.stop()
+    await y.start()
+    await cluster.pass(5000)
+    expect(await y.node.forget('server4')).toBe(true)
+    await cluster.pass(5000)
+    for (const server of [x, y, active]) {
+      expect(await cluster.letRun(server.node.check())).toMatchObject({ agreed: true, alarms: [] })
+      expect([listOf(server).length, server.node.list('mwi').length]).toEqual([3, 1])
+    }
   })
-  for (const seen of events) seen.length = 0
-  await startAsStandby(standby)
-  await cluster.pass(10_000)
-  for (const seen of events) expect(seen).toEqual(['server4 alive', 'partner-missing over'])
-  expect(listOf(x)).toEqual([
-    'server1 self',
-    'server2 alive',
-    'server3 alive',
-    'server4 alive standby',
-  ])
-})
-
-test('a standby that was stopped raises no alarm, and one that was taken away can be forgotten without the messages of its pair', async () => {
-  const { cluster, x, y, active, standby } = await startPair()
-  await active.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
-  await standby.stop()
-  await cluster.pass(5000)
-  expect(listOf(x)).toContain('server4 left standby')
-  expect(await cluster.letRun(x.node.check())).toMatchObject({ agreed: true, alarms: [] })
-
-  await startAsStandby(standby)
-  await cluster.pass(5000)
-  standby.kill({ power: true })
-  await cluster.pass(5000)
-  await y.stop()
-  await y.start()
-  await cluster.pass(5000)
-  expect(await y.node.forget('server4')).toBe(true)
-  await cluster.pass(5000)
-  for (const server of [x, y, active]) {
-    expect(await cluster.letRun(server.node.check())).toMatchObject({ agreed: true, alarms: [] })
-    expect([listOf(server).length, server.node.list('mwi').length]).toEqual([3, 1])
-  }
 })

@@ -1,98 +1,100 @@
 import { VirtualCluster } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
 import { within } from '../../../support/virtual-wait.ts'
 
-test.for([10, 32] as const)(
-  '%s servers drop a silent one within 3 s, and need little traffic',
-  async (count) => {
-    await expectDropWithLittleTraffic(count)
-  },
-)
+describe('failure detection on a LAN', () => {
+  test.for([10, 32] as const)(
+    'drops a silent server of %s within 3 s, with little traffic',
+    async (count) => {
+      await expectDropWithLittleTraffic(count)
+    },
+  )
 
-test.for([
-  [0, 1],
-  [0.02, 7],
-] as const)(
-  'invariants 9 and 10: no lamp changes while servers stand still for up to 2 s, with a loss of %s (seed %i)',
-  async ([loss, seed]) => {
-    const cluster = new VirtualCluster({ seed })
-    const servers = await cluster.add(12)
-    await cluster.settle()
-    for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
-    await cluster.pass(15_000)
-    cluster.hub.loss = loss
-    const events: unknown[] = []
-    for (const { node, name } of servers) {
-      node.addEventListener('change', ({ detail }) =>
-        events.push([cluster.clock.now(), name, detail]),
-      )
-      node.addEventListener(
-        'member',
-        ({ detail }) =>
-          void (detail.to === 'dead' && events.push([cluster.clock.now(), name, detail])),
-      )
-    }
-    for (let round = 0; round < 300; round += 1) {
-      const { name } = servers[Math.floor(cluster.random() * servers.length)]!
-      cluster.hub.pause(name)
-      await cluster.pass(2000 * cluster.random() ** 0.2)
-      cluster.hub.resume(name)
-      await cluster.pass(2000 * cluster.random())
-    }
-    expect(events).toEqual([])
-  },
-)
+  test.for([
+    [0, 1],
+    [0.02, 7],
+  ] as const)(
+    'tolerates stalls of up to 2 s, with a packet loss of %s (seed %i; invariants 9 and 10)',
+    async ([loss, seed]) => {
+      const cluster = new VirtualCluster({ seed })
+      const servers = await cluster.add(12)
+      await cluster.settle()
+      for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
+      await cluster.pass(15_000)
+      cluster.hub.loss = loss
+      const events: unknown[] = []
+      for (const { node, name } of servers) {
+        node.addEventListener('change', ({ detail }) =>
+          events.push([cluster.clock.now(), name, detail]),
+        )
+        node.addEventListener(
+          'member',
+          ({ detail }) =>
+            void (detail.to === 'dead' && events.push([cluster.clock.now(), name, detail])),
+        )
+      }
+      for (let round = 0; round < 300; round += 1) {
+        const { name } = servers[Math.floor(cluster.random() * servers.length)]!
+        cluster.hub.pause(name)
+        await cluster.pass(2000 * cluster.random() ** 0.2)
+        cluster.hub.resume(name)
+        await cluster.pass(2000 * cluster.random())
+      }
+      expect(events).toEqual([])
+    },
+  )
 
-test('servers that lose half of the cluster at once drop all of it within 6 s', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const servers = await cluster.add(32)
-  await cluster.settle(60_000)
-  for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
-  await cluster.pass(20_000)
-  const [failed, others] = [servers.slice(0, 16), servers.slice(16)]
-  for (const server of failed) server.kill({ power: true })
-  const isSeen = (): boolean =>
-    others.every(({ node }) => node.list('device_state').length === others.length)
-  await within(cluster, isSeen, 6000, 10)
-})
-
-test.for([10, 32])(
-  '%i servers drop a silent one within 3 s, also after "check" ran on it',
-  async (count) => {
+  test('drops half of the cluster within 6 s when it fails at once', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const servers = [...(await cluster.add(count))]
+    const servers = await cluster.add(32)
     await cluster.settle(60_000)
     for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
-    for (let round = 0; round < 5; round += 1) {
-      await cluster.pass(5000 + 1000 * cluster.random())
-      const failing = servers.pop()!
-      // Now each of the others has heard another heartbeat of it.
-      await cluster.letRun(failing.node.check())
-      await cluster.letRun(servers[0]!.node.check())
-      failing.kill({ power: true })
-      const isDropped = (): boolean =>
-        servers.every(({ node }) => node.get('device_state', failing.name) === undefined)
-      await within(cluster, isDropped, 3000, 10)
-    }
-  },
-)
-
-test.for([10, 40])(
-  'a server that is cut off from all of %i drops them within the stated time',
-  async (count) => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    const [first, ...others] = await cluster.add(count)
-    await cluster.settle(60_000)
-    for (const { name, node } of others) void node.set('device_state', name, 'INUSE')
     await cluster.pass(20_000)
-    expect(first!.node.list('device_state')).toHaveLength(others.length)
-    for (const server of others) server.kill({ power: true })
-    await within(
-      cluster,
-      () => first!.node.list('device_state').length === 0,
-      2500 + 250 * count,
-      10,
-    )
-  },
-)
+    const [failed, others] = [servers.slice(0, 16), servers.slice(16)]
+    for (const server of failed) server.kill({ power: true })
+    const isSeen = (): boolean =>
+      others.every(({ node }) => node.list('device_state').length === others.length)
+    await within(cluster, isSeen, 6000, 10)
+  })
+
+  test.for([10, 32])(
+    'drops a silent server of %i within 3 s, even right after a check',
+    async (count) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const servers = [...(await cluster.add(count))]
+      await cluster.settle(60_000)
+      for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
+      for (let round = 0; round < 5; round += 1) {
+        await cluster.pass(5000 + 1000 * cluster.random())
+        const failing = servers.pop()!
+        // Now each of the others has heard another heartbeat of it.
+        await cluster.letRun(failing.node.check())
+        await cluster.letRun(servers[0]!.node.check())
+        failing.kill({ power: true })
+        const isDropped = (): boolean =>
+          servers.every(({ node }) => node.get('device_state', failing.name) === undefined)
+        await within(cluster, isDropped, 3000, 10)
+      }
+    },
+  )
+
+  test.for([10, 40])(
+    'drops all others of %i within the stated time on an isolated server',
+    async (count) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const [first, ...others] = await cluster.add(count)
+      await cluster.settle(60_000)
+      for (const { name, node } of others) void node.set('device_state', name, 'INUSE')
+      await cluster.pass(20_000)
+      expect(first!.node.list('device_state')).toHaveLength(others.length)
+      for (const server of others) server.kill({ power: true })
+      await within(
+        cluster,
+        () => first!.node.list('device_state').length === 0,
+        2500 + 250 * count,
+        10,
+      )
+    },
+  )
+})

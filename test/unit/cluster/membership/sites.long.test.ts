@@ -1,9 +1,9 @@
 /**
- * Several sites in virtual time. `simulation/generators/sites.ts` has their random histories, and `e2e/network/wan-links.test.ts`
- * real processes.
+ * Several sites in virtual time. `simulation/generators/sites.ts` has their random histories, and
+ * `e2e/network/wan-links.test.ts` real processes.
  */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { within } from '../../../support/virtual-wait.ts'
 
 /**
@@ -22,95 +22,101 @@ async function startSites(officeCount: number, options: LineOptions) {
 const shows = ({ node }: VirtualServer, { name }: VirtualServer): boolean =>
   node.get('device_state', name) !== undefined
 
-test.for([3, 36])(
-  'invariant 5: of %i servers with a far one, a silent near one is dropped within 3 s, and the far one after 15',
-  async (count) => {
-    const { cluster, offices, branch } = await startSites(count, { nat: true })
-    await cluster.pass(40_000)
-    for (const { node } of offices) {
-      const far = node.members().filter(({ distance }) => distance === 'far')
-      expect(far).toMatchObject([{ name: branch.name, silenceMaxMs: 15_000 }])
-    }
-    const silent = offices.pop()!
-    silent.kill({ power: true })
-    await within(cluster, () => !offices.some((each) => shows(each, silent)), 3000, 10)
-    await cluster.pass(20_000)
-    branch.kill({ power: true })
-    expect(
-      await cluster.until(() => !offices.every((each) => shows(each, branch)), 10_000, 10),
-    ).toBeUndefined()
-    await within(cluster, () => !offices.some((each) => shows(each, branch)), 5500, 10)
-  },
-)
+describe('failure detection across sites', () => {
+  test.for([3, 36])(
+    'drops a silent near server of %i within 3 s, and a far one after 15 s (invariant 5)',
+    async (count) => {
+      const { cluster, offices, branch } = await startSites(count, { nat: true })
+      await cluster.pass(40_000)
+      for (const { node } of offices) {
+        const far = node.members().filter(({ distance }) => distance === 'far')
+        expect(far).toMatchObject([{ name: branch.name, silenceMaxMs: 15_000 }])
+      }
+      const silent = offices.pop()!
+      silent.kill({ power: true })
+      await within(cluster, () => !offices.some((each) => shows(each, silent)), 3000, 10)
+      await cluster.pass(20_000)
+      branch.kill({ power: true })
+      expect(
+        await cluster.until(() => !offices.every((each) => shows(each, branch)), 10_000, 10),
+      ).toBeUndefined()
+      await within(cluster, () => !offices.some((each) => shows(each, branch)), 5500, 10)
+    },
+  )
 
-// The times lie differently between the syncs with the site on the full line.
-test.for([32_000, 35_000, 39_000])(
-  'invariant 5: a relayed branch is dropped within 60 s, when the line of another has been full for %i ms',
-  async (fullMs) => {
-    const { cluster, branch } = await startSites(1, { roundTripMs: 150, nat: true })
-    cluster.hub.line(['server3'], { roundTripMs: 150, nat: true })
-    const slow = { roundTripMs: 600, kbitPerSecond: 1000, bufferMs: 3000 }
-    const line = cluster.hub.line(['server4', 'server5'], slow)
-    const [viewer] = (await cluster.add(3, { peers: ['server1'] })) as [VirtualServer]
-    await cluster.pass(30_000)
-    line.isFull = true
-    await cluster.pass(fullMs)
-    expect(shows(viewer, branch)).toBe(true)
+  // The times lie differently between the syncs with the site on the full line.
+  test.for([32_000, 35_000, 39_000])(
+    'drops a relayed branch within 60 s, when another link has been saturated for %i ms (invariant 5)',
+    async (fullMs) => {
+      const { cluster, branch } = await startSites(1, { roundTripMs: 150, nat: true })
+      cluster.hub.line(['server3'], { roundTripMs: 150, nat: true })
+      const slow = { roundTripMs: 600, kbitPerSecond: 1000, bufferMs: 3000 }
+      const line = cluster.hub.line(['server4', 'server5'], slow)
+      const [viewer] = (await cluster.add(3, { peers: ['server1'] })) as [VirtualServer]
+      await cluster.pass(30_000)
+      line.isFull = true
+      await cluster.pass(fullMs)
+      expect(shows(viewer, branch)).toBe(true)
 
-    branch.kill({ power: true })
-    await within(cluster, () => !shows(viewer, branch), 60_000, 100)
-  },
-)
+      branch.kill({ power: true })
+      await within(cluster, () => !shows(viewer, branch), 60_000, 100)
+    },
+  )
 
-test('the end of a far process is noticed at once where its port can be reached', async () => {
-  const { cluster, offices, branch } = await startSites(1, {})
-  await cluster.pass(10_000)
-  offices[0]!.kill()
-  await within(cluster, () => !shows(branch, offices[0]!), 500)
-})
-
-test('a server is near behind a router, and far behind a line', async () => {
-  for (const [roundTripMs, distance] of [
-    [2, 'near'],
-    [8, 'far'],
-  ] as const) {
-    const { cluster, branch } = await startSites(1, { roundTripMs, kbitPerSecond: 1000 })
+  test('notices the crash of a far server at once if its port is reachable', async () => {
+    const { cluster, offices, branch } = await startSites(1, {})
     await cluster.pass(10_000)
-    expect(branch.node.members()[1]).toMatchObject({ distance })
-  }
+    offices[0]!.kill()
+    await within(cluster, () => !shows(branch, offices[0]!), 500)
+  })
+
+  test('classifies a server as near or far by its round trip', async () => {
+    for (const [roundTripMs, distance] of [
+      [2, 'near'],
+      [8, 'far'],
+    ] as const) {
+      const { cluster, branch } = await startSites(1, { roundTripMs, kbitPerSecond: 1000 })
+      await cluster.pass(10_000)
+      expect(branch.node.members()[1]).toMatchObject({ distance })
+    }
+  })
 })
 
-test('a new node behind a full line has not joined before it has the states, and blames no firewall', async () => {
-  const { cluster, offices, line, branch } = await startSites(1, { bufferMs: 3000, nat: true })
-  line.isFull = true
-  const alarms: string[] = []
-  branch.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.sentence))
-  expect(await cluster.until(() => branch.node.hasJoined(), 60_000, 100)).toBeGreaterThan(20_000)
-  expect(shows(branch, offices[0]!)).toBe(true)
-  expect(alarms).toEqual([])
+describe('joining across sites', () => {
+  test('waits for the states behind a saturated link, without a firewall alarm', async () => {
+    const { cluster, offices, line, branch } = await startSites(1, { bufferMs: 3000, nat: true })
+    line.isFull = true
+    const alarms: string[] = []
+    branch.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.sentence))
+    expect(await cluster.until(() => branch.node.hasJoined(), 60_000, 100)).toBeGreaterThan(20_000)
+    expect(shows(branch, offices[0]!)).toBe(true)
+    expect(alarms).toEqual([])
+  })
+
+  test('waits for a known branch until it reconnects or times out', async () => {
+    const { cluster, offices, line, branch } = await startSites(1, { nat: true })
+    const [office] = offices as [VirtualServer]
+    for (const outMs of [6000, 60_000]) {
+      await cluster.pass(20_000)
+      line.isOut = true
+      cluster.clock.after(outMs, () => (line.isOut = false))
+      await office.stop({ returnMs: 5000 })
+      await office.start()
+      expect(await cluster.until(() => office.node.hasJoined(), 15_100, 100)).toBeGreaterThan(6000)
+      expect(shows(office, branch)).toBe(outMs < 15_000)
+    }
+  })
 })
 
-test('a head office that restarts has joined when its branch is back, or has had its time', async () => {
-  const { cluster, offices, line, branch } = await startSites(1, { nat: true })
-  const [office] = offices as [VirtualServer]
-  for (const outMs of [6000, 60_000]) {
-    await cluster.pass(20_000)
-    line.isOut = true
-    cluster.clock.after(outMs, () => (line.isOut = false))
-    await office.stop({ returnMs: 5000 })
-    await office.start()
-    expect(await cluster.until(() => office.node.hasJoined(), 15_100, 100)).toBeGreaterThan(6000)
-    expect(shows(office, branch)).toBe(outMs < 15_000)
-  }
-})
-
-test('a check names a server with another heartbeat_ms', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [first] = await cluster.add(1)
-  await cluster.add(1, { heartbeatMs: 5000 })
-  await cluster.pass(3000)
-  expect(await cluster.letRun(first!.node.check())).toMatchObject({
-    agreed: false,
-    alarms: [expect.stringMatching(/^heartbeat_ms is 5000 on server2.* and 1000 on this server/)],
+describe('check', () => {
+  test('reports a server with a different heartbeat_ms', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [first] = await cluster.add(1)
+    await cluster.add(1, { heartbeatMs: 5000 })
+    await cluster.pass(3000)
+    expect(await cluster.letRun(first!.node.check())).toMatchObject({
+      agreed: false,
+      alarms: [expect.stringMatching(/^heartbeat_ms is 5000 on server2.* and 1000 on this server/)],
+    })
   })
 })

@@ -1,5 +1,5 @@
 /** The table of verdicts in `src/README.md`, row by row. */
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { Health, type Probe } from '../../../../src/cluster/membership/liveness/health.ts'
 import { Link } from '../../../../src/cluster/membership/liveness/link.ts'
 import { verdictOf } from '../../../../src/cluster/membership/liveness/verdict.ts'
@@ -40,71 +40,73 @@ function verdict(judged: Health, now: number, others: Health[] = [], far: Health
 const suspect = (reason: string, until: number) => ({ status: 'suspect', reason, until })
 const dead = (reason: string) => ({ status: 'dead', reason })
 
-test('row 1: a member that restarts is suspect until the time that it asked for', () => {
-  const restarting = member({ returnsAt: 5000 })
-  expect(verdict(restarting, 4999)).toEqual(suspect('restarts', 5000))
-  expect(verdict(restarting, 5000)).toEqual(dead('did-not-return'))
-})
+describe('the verdict on a member', () => {
+  test('row 1: a member that restarts is suspect until the time that it asked for', () => {
+    const restarting = member({ returnsAt: 5000 })
+    expect(verdict(restarting, 4999)).toEqual(suspect('restarts', 5000))
+    expect(verdict(restarting, 5000)).toEqual(dead('did-not-return'))
+  })
 
-test('row 2: a closed port is a crash if a second node misses the member, or none can be asked', () => {
-  expect(verdict(refused('self', 'witness'), 101, [member()])).toEqual(dead('crashed'))
-  expect(verdict(refused('self'), 101)).toEqual(dead('crashed'))
-  expect(verdict(refused('self'), 101, [member()])).toEqual(suspect('may-refute', 1750))
-})
+  test('row 2: a closed port is a crash if a second node misses the member, or none can be asked', () => {
+    expect(verdict(refused('self', 'witness'), 101, [member()])).toEqual(dead('crashed'))
+    expect(verdict(refused('self'), 101)).toEqual(dead('crashed'))
+    expect(verdict(refused('self'), 101, [member()])).toEqual(suspect('may-refute', 1750))
+  })
 
-test('row 3: a member is alive while its evidence is recent, and no node accuses it', () => {
-  expect(verdict(member(), 3899)).toEqual({ status: 'alive', reason: 'heard', until: 3900 })
-  expect(verdict(behind(member()), 0)).toEqual({ status: 'alive', reason: 'heard', until: 2500 })
-})
+  test('row 3: a member is alive while its evidence is recent, and no node accuses it', () => {
+    expect(verdict(member(), 3899)).toEqual({ status: 'alive', reason: 'heard', until: 3900 })
+    expect(verdict(behind(member()), 0)).toEqual({ status: 'alive', reason: 'heard', until: 2500 })
+  })
 
-test('row 4: a silent or accused member has time to refute', () => {
-  expect(verdict(member(), 3900)).toEqual(suspect('may-refute', 5550))
-  expect(verdict(member({ probe: probe(['other']) }), 100)).toEqual(suspect('may-refute', 1750))
-})
+  test('row 4: a silent or accused member has time to refute', () => {
+    expect(verdict(member(), 3900)).toEqual(suspect('may-refute', 5550))
+    expect(verdict(member({ probe: probe(['other']) }), 100)).toEqual(suspect('may-refute', 1750))
+  })
 
-test('row 4: the time to refute lasts until this node has recovered from a stall', () => {
-  const accused = member({ probe: probe(['self'], { recoveredAt: 4000 }) })
-  expect(verdict(accused, 2000)).toEqual(suspect('may-refute', 4000))
-})
+  test('row 4: the time to refute lasts until this node has recovered from a stall', () => {
+    const accused = member({ probe: probe(['self'], { recoveredAt: 4000 }) })
+    expect(verdict(accused, 2000)).toEqual(suspect('may-refute', 4000))
+  })
 
-test('row 5: a relayed member is held while its relay restarts', () => {
-  const relay = member({ returnsAt: 9000 })
-  expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-restarts', 9000))
-})
+  test('row 5: a relayed member is held while its relay restarts', () => {
+    const relay = member({ returnsAt: 9000 })
+    expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-restarts', 9000))
+  })
 
-test('row 5: a near member is not held if it was accused before the goodbye of its relay', () => {
-  const relay = member({ heardAt: 1000, returnsAt: 60_000 })
-  const accusedAt = (openedAt: number): Health =>
-    member({ path: { kind: 'relayed', relay }, probe: probe(['other'], { openedAt }) })
-  const held = suspect('relay-restarts', 60_000)
+  test('row 5: a near member is not held if it was accused before the goodbye of its relay', () => {
+    const relay = member({ heardAt: 1000, returnsAt: 60_000 })
+    const accusedAt = (openedAt: number): Health =>
+      member({ path: { kind: 'relayed', relay }, probe: probe(['other'], { openedAt }) })
+    const held = suspect('relay-restarts', 60_000)
 
-  expect(verdict(accusedAt(999), 4150, [relay])).toEqual(dead('silent'))
-  expect(verdict(accusedAt(1001), 4150, [relay])).toEqual(held)
+    expect(verdict(accusedAt(999), 4150, [relay])).toEqual(dead('silent'))
+    expect(verdict(accusedAt(1001), 4150, [relay])).toEqual(held)
 
-  const far = accusedAt(999)
-  expect(verdict(far, 15_000, [relay], [far])).toEqual(held)
-})
+    const far = accusedAt(999)
+    expect(verdict(far, 15_000, [relay], [far])).toEqual(held)
+  })
 
-test('row 5: a near member is not held if its relay had no evidence in its last sync', () => {
-  const relay = member({ syncedAt: 2500, returnsAt: 60_000 })
-  expect(verdict(behind(relay), 4150, [relay])).toEqual(dead('silent'))
-})
+  test('row 5: a near member is not held if its relay had no evidence in its last sync', () => {
+    const relay = member({ syncedAt: 2500, returnsAt: 60_000 })
+    expect(verdict(behind(relay), 4150, [relay])).toEqual(dead('silent'))
+  })
 
-test('row 6: a relayed member is held until its relay has answered a sync', () => {
-  const relay = member({ syncedAt: 2499 })
-  expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-has-not-answered', 7150))
-})
+  test('row 6: a relayed member is held until its relay has answered a sync', () => {
+    const relay = member({ syncedAt: 2499 })
+    expect(verdict(behind(relay), 4150, [relay])).toEqual(suspect('relay-has-not-answered', 7150))
+  })
 
-test('row 7: a relayed member is held while a WAN link beyond its relay is out', () => {
-  const relay = member({ syncedAt: 20_000 })
-  const judged = behind(relay)
-  const end = member({ verdict: suspect('may-refute', 0) as never, probe: probe(['relay']) })
-  const held = verdict(judged, 15_000, [relay, end], [judged, end])
-  expect(held).toEqual(suspect('outage-beyond-relay', 17_000))
-})
+  test('row 7: a relayed member is held while a WAN link beyond its relay is out', () => {
+    const relay = member({ syncedAt: 20_000 })
+    const judged = behind(relay)
+    const end = member({ verdict: suspect('may-refute', 0) as never, probe: probe(['relay']) })
+    const held = verdict(judged, 15_000, [relay, end], [judged, end])
+    expect(held).toEqual(suspect('outage-beyond-relay', 17_000))
+  })
 
-test('row 8: any other silent member is dead', () => {
-  const relay = member({ syncedAt: 2500 })
-  expect(verdict(member(), 5550)).toEqual(dead('silent'))
-  expect(verdict(behind(relay), 4150, [relay])).toEqual(dead('silent'))
+  test('row 8: any other silent member is dead', () => {
+    const relay = member({ syncedAt: 2500 })
+    expect(verdict(member(), 5550)).toEqual(dead('silent'))
+    expect(verdict(behind(relay), 4150, [relay])).toEqual(dead('silent'))
+  })
 })

@@ -190,7 +190,7 @@ describe.each([
     await happens(() => from.connects.includes(to.peer) && to.connects.includes(from.peer))
   }
 
-  it('returns the peer that a dial has connected, and tries each address', async () => {
+  it('dials each address until it reaches the peer', async () => {
     const [gone] = c.network.addresses()
     await c.network.stop()
     expect(await settled(a.network.dial([gone!]))).toBeUndefined()
@@ -250,7 +250,7 @@ describe.each([
     expect(b.messages).toEqual([])
   })
 
-  it('forwards what the handler wants forwarded, and nothing else', async () => {
+  it('forwards only the messages that the handler accepts', async () => {
     await connect(a, b)
     await connect(b, c)
     await deliver(a, 'forward', [c])
@@ -268,7 +268,7 @@ describe.each([
     expect(a.messages).toEqual([])
   })
 
-  it('answers a question with its parts in order, and fails when the peer is gone', async () => {
+  it('returns the parts of a response in order, as long as the peer is connected', async () => {
     await expect(settled(a.ask(b.peer, 'too early'))).rejects.toThrow()
     await connect(a, b)
     const numbers = Array.from({ length: 50 }, (_, part) => String(part))
@@ -280,7 +280,7 @@ describe.each([
     await expect(settled(a.ask(b.peer, 'too late'))).rejects.toThrow()
   })
 
-  it('answers a greeting', async () => {
+  it('answers a ping', async () => {
     await connect(a, b)
     a.network.greet!(b.peer)
     await happens(() => a.greetings.length > 0)
@@ -290,7 +290,7 @@ describe.each([
     ])
   })
 
-  it('over a slow line, takes round trips for a handshake, and reports bytes before their message is whole', async () => {
+  it('reports handshake time, round trips and partial messages on a slow link', async () => {
     const far = new Station(medium.network('far'))
     stations.push(far)
     await far.start()
@@ -317,7 +317,7 @@ describe.each([
     expect(far.roundTripsMs[1]).toBeGreaterThan(2 * line.roundTripMs)
   })
 
-  it('knows that a host refuses connections when its process has ended', async () => {
+  it('detects the closed port of a process that has exited', async () => {
     const [address] = b.network.addresses()
     expect(await a.network.isRefused(address!)).toBe(false)
     await b.network.stop()
@@ -330,33 +330,6 @@ describe.each([
   })
 })
 
-it('libp2p says that a host is connecting, until its connection carries messages, ends or stands still', async ({
-  onTestFinished,
-}) => {
-  const [a, b] = [new Station(loopback().network('a')), new Station(loopback().network('b'))]
-  for (const station of [a, b]) {
-    await station.start()
-    onTestFinished(() => station.network.stop())
-  }
-  const [address] = a.network.addresses() as [string]
-  const isArriving = (host = '127.0.0.1'): boolean => a.network.isArriving!(`/ip4/${host}/tcp/4001`)
-  const silent = connectToAddress(address)
-  await expect.poll(isArriving).toBe(true)
-  expect(isArriving('127.0.0.2')).toBe(false)
-  silent.destroy()
-  await expect.poll(isArriving).toBe(false)
-  await b.network.dial([address])
-  await expect.poll(() => a.connects).toEqual([b.peer])
-  expect(isArriving()).toBe(false)
-  const stuck = connectToAddress(address)
-  onTestFinished(() => void stuck.destroy())
-  await expect.poll(isArriving).toBe(true)
-  const later = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 7000)
-  const isStillArriving = isArriving()
-  later.mockRestore()
-  expect(isStillArriving).toBe(false)
-})
-
 async function startStation(t: TestContext, handlers?: Partial<NetworkHandlers>) {
   const station = new Station(loopback().network(''))
   await station.start(handlers)
@@ -364,35 +337,65 @@ async function startStation(t: TestContext, handlers?: Partial<NetworkHandlers>)
   return station
 }
 
-it('libp2p fails a response whose connection is cut between two parts', async (t) => {
-  const peer = await createLibp2p({
-    addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
-    transports: [tcp()],
-    connectionEncrypters: [noise()],
-    streamMuxers: [yamux()],
+describe('the libp2p network', () => {
+  it('reports a host as arriving only while its connection is opening', async ({
+    onTestFinished,
+  }) => {
+    const [a, b] = [new Station(loopback().network('a')), new Station(loopback().network('b'))]
+    for (const station of [a, b]) {
+      await station.start()
+      onTestFinished(() => station.network.stop())
+    }
+    const [address] = a.network.addresses() as [string]
+    const isArriving = (host = '127.0.0.1'): boolean =>
+      a.network.isArriving!(`/ip4/${host}/tcp/4001`)
+    const silent = connectToAddress(address)
+    await expect.poll(isArriving).toBe(true)
+    expect(isArriving('127.0.0.2')).toBe(false)
+    silent.destroy()
+    await expect.poll(isArriving).toBe(false)
+    await b.network.dial([address])
+    await expect.poll(() => a.connects).toEqual([b.peer])
+    expect(isArriving()).toBe(false)
+    const stuck = connectToAddress(address)
+    onTestFinished(() => void stuck.destroy())
+    await expect.poll(isArriving).toBe(true)
+    const later = vi.spyOn(performance, 'now').mockReturnValue(performance.now() + 7000)
+    const isStillArriving = isArriving()
+    later.mockRestore()
+    expect(isStillArriving).toBe(false)
   })
-  t.onTestFinished(() => peer.stop())
-  await peer.handle(protocolsOf('acceptance').sync, (stream) => {
-    stream.send(lp.encode.single(Buffer.from('first part')))
+
+  it('fails a response whose connection is cut between two parts', async (t) => {
+    const peer = await createLibp2p({
+      addresses: { listen: ['/ip4/127.0.0.1/tcp/0'] },
+      transports: [tcp()],
+      connectionEncrypters: [noise()],
+      streamMuxers: [yamux()],
+    })
+    t.onTestFinished(() => peer.stop())
+    await peer.handle(protocolsOf('acceptance').sync, (stream) => {
+      stream.send(lp.encode.single(Buffer.from('first part')))
+    })
+
+    const proxy = createServer()
+    t.onTestFinished(() => void proxy.close())
+    await once(proxy.listen(0, '127.0.0.1'), 'listening')
+    const branch = await startStation(t)
+    const dialled = branch.network.dial([addressOf(proxy)])
+    const [socket] = (await once(proxy, 'connection')) as [Socket]
+    pipeline(socket, connectToAddress(String(peer.getMultiaddrs()[0])), socket, () => {})
+
+    const response = branch.network.request((await dialled)!, Buffer.from('all'))
+    const parts = response[Symbol.asyncIterator]()
+    await parts.next()
+    socket.destroy()
+
+    await expect(parts.next()).rejects.toThrow('its response was cut off')
   })
-
-  const proxy = createServer()
-  t.onTestFinished(() => void proxy.close())
-  await once(proxy.listen(0, '127.0.0.1'), 'listening')
-  const branch = await startStation(t)
-  const dialled = branch.network.dial([addressOf(proxy)])
-  const [socket] = (await once(proxy, 'connection')) as [Socket]
-  pipeline(socket, connectToAddress(String(peer.getMultiaddrs()[0])), socket, () => {})
-
-  const response = branch.network.request((await dialled)!, Buffer.from('all'))
-  const parts = response[Symbol.asyncIterator]()
-  await parts.next()
-  socket.destroy()
-
-  await expect(parts.next()).rejects.toThrow('its response was cut off')
 })
 
-describe('libp2p lets no peer hold up the others', () => {
+describe('the libp2p network with a slow peer', () => {
   /** Resolves when the link of a peer has failed, as it accepts the stream of gossipsub. */
   async function connectAndFail(t: TestContext, address: string): Promise<void> {
     const failed = new AbortController()
@@ -447,7 +450,7 @@ describe('libp2p lets no peer hold up the others', () => {
     expect(await branch.network.dial([address])).toBe(office.peer)
   })
 
-  it('makes the parts of a response at the pace of its reader, until it stops reading', async (t) => {
+  it('applies back-pressure to a response', async (t) => {
     const response = { partCount: 0, isClosed: false }
     const office = await startStation(t, {
       *onRequest() {

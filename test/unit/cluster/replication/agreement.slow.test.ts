@@ -41,7 +41,7 @@ async function setAndDelete(cluster: VirtualCluster, { node }: VirtualServer, co
   await cluster.pass(10_000)
 }
 
-describe('invariant 16: the expiry time stays', () => {
+describe('the expiry time does not move (invariant 16)', () => {
   test('for a server that was paused while the value was set', async () => {
     const { cluster, servers } = await startServers(3)
     const [author, paused] = servers
@@ -87,7 +87,7 @@ describe('invariant 16: the expiry time stays', () => {
   })
 })
 
-describe('a value that has lost', () => {
+describe('a value that was replaced', () => {
   test('is not shown for a moment by a server that joins without its disk', async () => {
     const { cluster, servers } = await startServers(2)
     const [a, b] = servers
@@ -127,24 +127,26 @@ describe('a value that has lost', () => {
   })
 })
 
-test('a cluster with release 0.4 comes to rest after one of 12,000 deleted keys is set again', async () => {
-  const { cluster, servers } = await startServers(2)
-  const [today, earlier] = servers
-  await restartAs(earlier, await libraryOf('0.4'))
-  await setAndDelete(cluster, today, 12_000)
-  await today.node.set(db, 'call/11000', 'again')
-  await cluster.pass(2 * minuteMs)
+describe('a cluster with release 0.4', () => {
+  test('comes to rest after one of 12,000 deleted keys is set again', async () => {
+    const { cluster, servers } = await startServers(2)
+    const [today, earlier] = servers
+    await restartAs(earlier, await libraryOf('0.4'))
+    await setAndDelete(cluster, today, 12_000)
+    await today.node.set(db, 'call/11000', 'again')
+    await cluster.pass(2 * minuteMs)
 
-  const bytesIn = (): number =>
-    servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
-  const before = bytesIn()
-  await cluster.pass(minuteMs)
-  expect(shownBy(servers, 'call/11000')).toEqual(['again', 'again'])
-  expect(bytesIn() - before).toBeLessThan(50_000)
+    const bytesIn = (): number =>
+      servers.reduce((sum, { node }) => sum + node.stats()['bytes_in']!, 0)
+    const before = bytesIn()
+    await cluster.pass(minuteMs)
+    expect(shownBy(servers, 'call/11000')).toEqual(['again', 'again'])
+    expect(bytesIn() - before).toBeLessThan(50_000)
+  })
 })
 
 describe('check', () => {
-  test('names a key and both values where the servers show different states', async () => {
+  test('names a key and both values where servers differ', async () => {
     const { cluster, servers } = await startServers(2, { latestDevices: ['Custom:*'] })
     const [plain] = await cluster.add(1)
     await servers[0].node.set('device_state', 'Custom:night', 'INUSE')
@@ -180,41 +182,45 @@ describe('check', () => {
   })
 })
 
-test('a data directory of another cluster says how many values and deletions it brings along', async () => {
-  const { cluster, servers } = await startServers(1, { cluster: 'test' })
-  const [tested] = servers
-  for (const key of ['a/1', 'a/2', 'a/3']) await tested.node.set(db, key, 'x')
-  await tested.node.unset(db, 'a/3')
-  await tested.stop()
+describe('a data directory of another cluster', () => {
+  test('causes a warning that counts its values and tombstones', async () => {
+    const { cluster, servers } = await startServers(1, { cluster: 'test' })
+    const [tested] = servers
+    for (const key of ['a/1', 'a/2', 'a/3']) await tested.node.set(db, key, 'x')
+    await tested.node.unset(db, 'a/3')
+    await tested.stop()
 
-  const warnings: string[] = []
-  const log = { debug() {}, info() {}, error() {}, warn: (line: string) => warnings.push(line) }
-  Object.assign(tested.options, { cluster: 'office', log })
-  await tested.start()
-  await cluster.pass(100)
-  expect(warnings).toEqual([
-    expect.stringMatching(/"test".* values \(2\) and deletions \(1\).* empty/),
-  ])
+    const warnings: string[] = []
+    const log = { debug() {}, info() {}, error() {}, warn: (line: string) => warnings.push(line) }
+    Object.assign(tested.options, { cluster: 'office', log })
+    await tested.start()
+    await cluster.pass(100)
+    expect(warnings).toEqual([
+      expect.stringMatching(/"test".* values \(2\) and deletions \(1\).* empty/),
+    ])
+  })
 })
 
-test('explain marks only the winning write as used', async () => {
-  const { cluster, servers } = await startServers(2)
-  await servers[0].node.set(db, 'site/mode', 'night')
-  await cluster.pass(100)
-  await servers[1].node.set(db, 'site/mode', 'day')
-  await cluster.pass(100)
+describe('explain', () => {
+  test('marks only the winning write as used', async () => {
+    const { cluster, servers } = await startServers(2)
+    await servers[0].node.set(db, 'site/mode', 'night')
+    await cluster.pass(100)
+    await servers[1].node.set(db, 'site/mode', 'day')
+    await cluster.pass(100)
 
-  const used = servers[0].node.explain(db, 'site/mode').entries.filter(({ counted }) => counted)
-  expect(used.map(({ value }) => value)).toEqual(['day'])
-})
+    const used = servers[0].node.explain(db, 'site/mode').entries.filter(({ counted }) => counted)
+    expect(used.map(({ value }) => value)).toEqual(['day'])
+  })
 
-test('list and explain show when an own entry expires that is not lasting', async () => {
-  const { servers } = await startServers(1)
-  const { node } = servers[0]
-  await node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: minuteMs })
+  test('shows the expiry time of an own entry that is not lasting, as list does', async () => {
+    const { servers } = await startServers(1)
+    const { node } = servers[0]
+    await node.set('device_state', 'Custom:job', 'INUSE', { ttlMs: minuteMs })
 
-  const [entry] = node.explain('device_state', 'Custom:job').entries
-  const expiresAt = expect.closeTo(entry!.time + minuteMs, -1)
-  expect(entry).toMatchObject({ expiresAt })
-  expect(node.list('device_state')).toMatchObject([{ expiresAt }])
+    const [entry] = node.explain('device_state', 'Custom:job').entries
+    const expiresAt = expect.closeTo(entry!.time + minuteMs, -1)
+    expect(entry).toMatchObject({ expiresAt })
+    expect(node.list('device_state')).toMatchObject([{ expiresAt }])
+  })
 })

@@ -1,6 +1,6 @@
 /** Bulk writes across WAN links. */
 import { VirtualCluster, type LineOptions, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 
 async function startSites(options: LineOptions) {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -31,40 +31,42 @@ async function write({ cluster, node }: VirtualServer, values: readonly [string,
   return cluster.clock.now() - beganAt
 }
 
-test('50,000 values cross 2 Mbit/s in fewer bytes than their file has, and no lamp is 1 s late', async () => {
-  const { cluster, line, office, branch } = await startSites({ kbitPerSecond: 2000, nat: true })
-  const { clock } = cluster
-  const unseen = new Map<string, number>()
-  let longestMs = 0
-  const ring = (): void => {
-    const device = `PJSIP/${clock.now()}`
-    unseen.set(device, clock.now())
-    void office.node.set('device_state', device, 'RINGING')
-    clock.after(200, ring)
-  }
-  branch.node.addEventListener('change', ({ detail: { key } }) => {
-    longestMs = Math.max(longestMs, clock.now() - (unseen.get(key) ?? Infinity))
-    unseen.delete(key)
+describe('a bulk write over a WAN link', () => {
+  test('sends 50,000 values compressed at 2 Mbit/s, and delays no lamp by 1 s', async () => {
+    const { cluster, line, office, branch } = await startSites({ kbitPerSecond: 2000, nat: true })
+    const { clock } = cluster
+    const unseen = new Map<string, number>()
+    let longestMs = 0
+    const ring = (): void => {
+      const device = `PJSIP/${clock.now()}`
+      unseen.set(device, clock.now())
+      void office.node.set('device_state', device, 'RINGING')
+      clock.after(200, ring)
+    }
+    branch.node.addEventListener('change', ({ detail: { key } }) => {
+      longestMs = Math.max(longestMs, clock.now() - (unseen.get(key) ?? Infinity))
+      unseen.delete(key)
+    })
+    ring()
+
+    const values = valuesOf(50_000)
+    const bytesBefore = line.bytes
+    await write(office, values)
+    await cluster.pass(1000)
+
+    expect(branch.node.list('shared_db')).toHaveLength(values.length)
+    expect(unseen.size).toBeLessThan(2)
+    expect(longestMs).toBeLessThan(1000)
+    expect(line.bytes - bytesBefore).toBeLessThan(values.join('\n').length)
   })
-  ring()
 
-  const values = valuesOf(50_000)
-  const bytesBefore = line.bytes
-  await write(office, values)
-  await cluster.pass(1000)
+  test('waits only once for a neighbour whose link is down', async () => {
+    const { cluster, line, office, branch } = await startSites({ nat: true })
+    line.isOut = true
+    expect(await write(office, valuesOf(5000))).toBeLessThan(3500)
 
-  expect(branch.node.list('shared_db')).toHaveLength(values.length)
-  expect(unseen.size).toBeLessThan(2)
-  expect(longestMs).toBeLessThan(1000)
-  expect(line.bytes - bytesBefore).toBeLessThan(values.join('\n').length)
-})
-
-test('a neighbour whose line is out holds up a bulk write only once, and gets the values later', async () => {
-  const { cluster, line, office, branch } = await startSites({ nat: true })
-  line.isOut = true
-  expect(await write(office, valuesOf(5000))).toBeLessThan(3500)
-
-  line.isOut = false
-  await cluster.pass(30_000)
-  expect(branch.node.list('shared_db')).toHaveLength(5000)
+    line.isOut = false
+    await cluster.pass(30_000)
+    expect(branch.node.list('shared_db')).toHaveLength(5000)
+  })
 })

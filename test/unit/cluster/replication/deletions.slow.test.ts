@@ -1,10 +1,10 @@
 /**
- * A deletion is final, and an expiry destroys nothing. `simulation/generators/lasting-values.ts` has the random
- * histories.
+ * A deletion is final, and an expiry destroys nothing. `simulation/generators/lasting-values.ts`
+ * has the random histories.
  */
 import { defineChannel, type NodeOptions } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../../../support/releases.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
@@ -27,229 +27,239 @@ const shown = (servers: readonly VirtualServer[], channel = db): unknown[] =>
   servers.map(({ node }) => node.get(channel, 'CF/104'))
 const none = [undefined, undefined, undefined]
 
-test('invariant 12: a key that is deleted while a server is off over a weekend stays deleted', async () => {
-  const [cluster, a, b, c] = await startThree({ heartbeatMs: 60_000 })
-  await c.node.set(db, 'CF/104', '0170')
-  await cluster.pass(1000)
-  await c.stop()
-  await a.node.unset(db, 'CF/104')
-  await cluster.pass(3 * dayMs)
-  await c.start()
-  await cluster.pass(10_000)
-  expect(shown([a, b, c])).toEqual(none)
-})
-
-test('invariant 12: also if a clock is two days ahead for 3 s while a server reboots', async () => {
-  const [cluster, a, b, c] = await startThree()
-  await a.node.set(db, 'CF/104', '0170')
-  await cluster.pass(1000)
-  for (const server of [b, c]) server.kill()
-  await a.node.unset(db, 'CF/104')
-  a.clockOffsetMs = 2 * dayMs
-  await cluster.pass(3000)
-  a.clockOffsetMs = 0
-  for (const server of [b, c]) await server.start()
-  await cluster.pass(10_000)
-  expect(shown([a, b, c])).toEqual(none)
-})
-
-test('invariant 12: also if 15,000 keys are deleted while a server reboots, and when it later starts from an old copy of its disk', async () => {
-  const [cluster, a, b, c] = await startThree()
-  const keys = Array.from({ length: 15_000 }, (_, number) => `CF/${number}`)
-  for (const key of keys) void c.node.set(db, key, '0170')
-  await cluster.until(() => a.node.snapshot(db).size === keys.length, 10_000, 100)
-  await c.stop()
-  const backup = new Map(c.disk)
-  for (const [index, key] of keys.entries()) {
-    void a.node.unset(db, key)
-    if (index % 1000 === 0) await cluster.pass(10)
-  }
-  await cluster.pass(60_000)
-  for (let round = 0; round < 2; round += 1) {
-    c.disk.clear()
-    for (const [name, value] of backup) c.disk.set(name, value)
+describe('a deleted key stays deleted (invariant 12)', () => {
+  test('when a server was off over a weekend', async () => {
+    const [cluster, a, b, c] = await startThree({ heartbeatMs: 60_000 })
+    await c.node.set(db, 'CF/104', '0170')
+    await cluster.pass(1000)
+    await c.stop()
+    await a.node.unset(db, 'CF/104')
+    await cluster.pass(3 * dayMs)
     await c.start()
     await cluster.pass(10_000)
-    expect([a, b, c].map(({ node }) => node.list(db).length)).toEqual([0, 0, 0])
-    await c.stop()
-  }
-})
+    expect(shown([a, b, c])).toEqual(none)
+  })
 
-test('invariant 13: the expiry of a value does not delete the one that was set behind a partition', async () => {
-  const [cluster, a, b, c] = await startThree()
-  await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
-  await cluster.pass(1000)
-  cluster.hub.partition([b.name])
-  await b.node.set(db, 'CF/104', 'for good')
-  await cluster.pass(60_000)
-  cluster.hub.heal()
-  await cluster.pass(5000)
-  expect(shown([a, b, c])).toEqual(['for good', 'for good', 'for good'])
-})
-
-test('invariant 13: nor if both servers are off, and the first writer boots first', async () => {
-  const [cluster, a, b, c] = await startThree()
-  await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
-  await cluster.pass(1000)
-  for (const server of [a, c]) server.kill()
-  await b.node.set(db, 'CF/104', 'for good')
-  b.kill()
-  for (const server of [a, b]) {
-    await cluster.pass(60_000)
-    await server.start()
-  }
-  await cluster.pass(5000)
-  expect(shown([a, b])).toEqual(['for good', 'for good'])
-})
-
-test('invariant 13: the values of a server stay when all others have lost their disks', async () => {
-  const [cluster, a, b, c] = await startThree()
-  await b.node.set(db, 'CF/104', '0170')
-  await cluster.pass(1000)
-  for (const server of [a, b, c]) server.kill()
-  for (const server of [b, c]) server.disk.clear()
-  for (const server of [b, c, a]) {
-    await server.start()
-    await cluster.pass(10_000)
-  }
-  expect(shown([a, b, c])).toEqual(['0170', '0170', '0170'])
-})
-
-test.for([
-  [db, 'dies'],
-  ['notes', 'restarts'],
-])(
-  'invariant 12: a value of %s expires on all servers, although its author %s',
-  async ([channel = '', what]) => {
+  test('when a clock is two days ahead for 3 s while a server reboots', async () => {
     const [cluster, a, b, c] = await startThree()
-    await a.node.set(channel, 'CF/104', 'brief', { ttlMs: 30_000 })
+    await a.node.set(db, 'CF/104', '0170')
     await cluster.pass(1000)
-    a.kill()
-    if (what === 'restarts') await a.start()
-    await cluster.pass(28_000)
-    expect(shown([b, c], channel)).toEqual(['brief', 'brief'])
-    const published = b.node.stats()['own_entries']
-    await cluster.pass(1100)
-    expect([shown([b, c], channel), b.node.stats()['own_entries']]).toEqual([
-      [undefined, undefined],
-      published,
-    ])
-  },
-)
+    for (const server of [b, c]) server.kill()
+    await a.node.unset(db, 'CF/104')
+    a.clockOffsetMs = 2 * dayMs
+    await cluster.pass(3000)
+    a.clockOffsetMs = 0
+    for (const server of [b, c]) await server.start()
+    await cluster.pass(10_000)
+    expect(shown([a, b, c])).toEqual(none)
+  })
 
-test('a value for 30 s is shown for 30 s, and with its end, whether a clock is minutes ahead or behind, or jumps in a restart', async () => {
-  const [cluster, a, b, c] = await startThree()
-  ;[b.clockOffsetMs, c.clockOffsetMs] = [300_000, -300_000]
-  await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
-  const endMs = cluster.clock.wallMs() + 30_000
-  await cluster.pass(10_000)
-  a.kill()
-  a.clockOffsetMs = 2 * dayMs
-  await a.start()
-  const [late] = await cluster.add(1, { channels: [db] })
-  late!.clockOffsetMs = 600_000
-  await cluster.pass(19_500)
-  for (const { node, clockOffsetMs } of cluster.servers) {
-    const expiresAt = expect.closeTo(endMs + clockOffsetMs, -2.5)
-    expect(node.list(db)).toEqual([{ key: 'CF/104', value: 'brief', expiresAt }])
-    expect(node.explain(db, 'CF/104')).toMatchObject({ expiresAt, entries: [{ expiresAt }] })
-  }
-  await cluster.pass(1000)
-  expect(shown(cluster.servers)).toEqual([...none, undefined])
-  // It stays hidden when a server restarts alone with a clock that was set back.
-  for (const server of cluster.servers) server.kill()
-  b.clockOffsetMs -= 20_000
-  await b.start()
-  expect(shown([b])).toEqual([undefined])
-})
-
-test('a value with a signal ends with the next start of its server, also in a channel that is not on disk', async () => {
-  const [cluster, a, b, c] = await startThree()
-  await a.node.set(notes, 'CF/104', 'bound', { signal: new AbortController().signal })
-  await cluster.pass(5000)
-  a.kill()
-  await cluster.pass(5000)
-  expect(shown([b, c], 'notes')).toEqual(['bound', 'bound'])
-  await a.start()
-  await cluster.pass(3000)
-  expect(shown([a, b, c], 'notes')).toEqual(none)
-})
-
-test('a value with a signal and a time to live ends everywhere with the next start of its server', async () => {
-  const [cluster, a, b, c] = await startThree()
-  await a.node.set(db, 'CF/104', 'bound', { signal: new AbortController().signal, ttlMs: dayMs })
-  await cluster.pass(5000)
-  a.kill()
-  await cluster.pass(5000)
-  expect(shown([b, c])).toEqual(['bound', 'bound'])
-  await a.start()
-  await cluster.pass(3000)
-  expect(shown([a, b, c])).toEqual(none)
-})
-
-test.for([db, 'notes'])(
-  'a head office without the channel %s relays the values of a branch that has left',
-  async (channel) => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
-    await cluster.add(1, { channels: ['device_state'] })
-    const options = { channels: [db, notes], peers: ['server1'] }
-    const [first] = await cluster.add(1, options)
-    await first!.node.set(channel, 'CF/104', '0170')
-    await cluster.pass(5000)
-    await first!.stop()
-    const [second] = await cluster.add(1, options)
-    await cluster.letRun(second!.node.settled())
-    expect(shown([second!], channel)).toEqual(['0170'])
-  },
-)
-
-test.for(['server3', entityIdOf(3)])(
-  'forget %s removes its messages also after the asking node has restarted',
-  async (name) => {
+  test('when a server missed 15,000 deletions, or starts from an old backup', async () => {
     const [cluster, a, b, c] = await startThree()
-    await c.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
-    await cluster.pass(2000)
-    c.kill()
-    await cluster.pass(5000)
-    await a.stop()
-    await a.start()
-    await cluster.pass(5000)
-    expect(await a.node.forget(name)).toBe(true)
-    await cluster.pass(2000)
-    for (const { node } of [a, b]) {
-      expect(node.list('mwi')).toEqual([])
-      expect(await cluster.letRun(node.check())).toMatchObject({ agreed: true })
+    const keys = Array.from({ length: 15_000 }, (_, number) => `CF/${number}`)
+    for (const key of keys) void c.node.set(db, key, '0170')
+    await cluster.until(() => a.node.snapshot(db).size === keys.length, 10_000, 100)
+    await c.stop()
+    const backup = new Map(c.disk)
+    for (const [index, key] of keys.entries()) {
+      void a.node.unset(db, key)
+      if (index % 1000 === 0) await cluster.pass(10)
     }
-  },
-)
-
-test.for(['0.3', '0.4', '0.5', '0.6'] as const)(
-  'a node of %s shares values, deletions and expiries, and then rests',
-  async (release) => {
-    const [cluster, a, b, old] = await startThree({ channels: ['mwi'] })
-    await old.stop()
-    old.release = await libraryOf(release)
-    await old.start()
-    const counts = { newMessages: 1, oldMessages: 0 }
-    for (let number = 0; number < 900; number += 1) {
-      void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
-    }
-    // All servers report this one for the first time.
-    for (const [newMessages, { node }] of [old, b, a].entries()) {
-      void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
-    }
-    await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
-    await cluster.pass(2000)
-    await b.stop()
-    await Promise.all([a.node.unset('mwi', '2@default'), old.node.unset('mwi', '0@default')])
-    await cluster.pass(20_000)
-    expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
-    expect(a.node.list('mwi')).toHaveLength(899)
-    const bytes = (): number => a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
-    const before = bytes()
     await cluster.pass(60_000)
-    // The values of the server that has left alone have 30 kB.
-    expect(bytes() - before).toBeLessThan(20_000)
-  },
-)
+    for (let round = 0; round < 2; round += 1) {
+      c.disk.clear()
+      for (const [name, value] of backup) c.disk.set(name, value)
+      await c.start()
+      await cluster.pass(10_000)
+      expect([a, b, c].map(({ node }) => node.list(db).length)).toEqual([0, 0, 0])
+      await c.stop()
+    }
+  })
+})
+
+describe('a lasting value survives (invariant 13)', () => {
+  test('the expiry of the value that it replaced behind a partition', async () => {
+    const [cluster, a, b, c] = await startThree()
+    await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
+    await cluster.pass(1000)
+    cluster.hub.partition([b.name])
+    await b.node.set(db, 'CF/104', 'for good')
+    await cluster.pass(60_000)
+    cluster.hub.heal()
+    await cluster.pass(5000)
+    expect(shown([a, b, c])).toEqual(['for good', 'for good', 'for good'])
+  })
+
+  test('the expiry of the value that it replaced, whose author boots first', async () => {
+    const [cluster, a, b, c] = await startThree()
+    await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
+    await cluster.pass(1000)
+    for (const server of [a, c]) server.kill()
+    await b.node.set(db, 'CF/104', 'for good')
+    b.kill()
+    for (const server of [a, b]) {
+      await cluster.pass(60_000)
+      await server.start()
+    }
+    await cluster.pass(5000)
+    expect(shown([a, b])).toEqual(['for good', 'for good'])
+  })
+
+  test('when all servers but one lose their disks', async () => {
+    const [cluster, a, b, c] = await startThree()
+    await b.node.set(db, 'CF/104', '0170')
+    await cluster.pass(1000)
+    for (const server of [a, b, c]) server.kill()
+    for (const server of [b, c]) server.disk.clear()
+    for (const server of [b, c, a]) {
+      await server.start()
+      await cluster.pass(10_000)
+    }
+    expect(shown([a, b, c])).toEqual(['0170', '0170', '0170'])
+  })
+})
+
+describe('a lasting value with a lifetime', () => {
+  test.for([
+    [db, 'dies'],
+    ['notes', 'restarts'],
+  ])(
+    'expires everywhere in %s, although its author %s (invariant 12)',
+    async ([channel = '', what]) => {
+      const [cluster, a, b, c] = await startThree()
+      await a.node.set(channel, 'CF/104', 'brief', { ttlMs: 30_000 })
+      await cluster.pass(1000)
+      a.kill()
+      if (what === 'restarts') await a.start()
+      await cluster.pass(28_000)
+      expect(shown([b, c], channel)).toEqual(['brief', 'brief'])
+      const published = b.node.stats()['own_entries']
+      await cluster.pass(1100)
+      expect([shown([b, c], channel), b.node.stats()['own_entries']]).toEqual([
+        [undefined, undefined],
+        published,
+      ])
+    },
+  )
+
+  test('is shown for its 30 s whether clocks are ahead, behind or jump', async () => {
+    const [cluster, a, b, c] = await startThree()
+    ;[b.clockOffsetMs, c.clockOffsetMs] = [300_000, -300_000]
+    await a.node.set(db, 'CF/104', 'brief', { ttlMs: 30_000 })
+    const endMs = cluster.clock.wallMs() + 30_000
+    await cluster.pass(10_000)
+    a.kill()
+    a.clockOffsetMs = 2 * dayMs
+    await a.start()
+    const [late] = await cluster.add(1, { channels: [db] })
+    late!.clockOffsetMs = 600_000
+    await cluster.pass(19_500)
+    for (const { node, clockOffsetMs } of cluster.servers) {
+      const expiresAt = expect.closeTo(endMs + clockOffsetMs, -2.5)
+      expect(node.list(db)).toEqual([{ key: 'CF/104', value: 'brief', expiresAt }])
+      expect(node.explain(db, 'CF/104')).toMatchObject({ expiresAt, entries: [{ expiresAt }] })
+    }
+    await cluster.pass(1000)
+    expect(shown(cluster.servers)).toEqual([...none, undefined])
+    // It stays hidden when a server restarts alone with a clock that was set back.
+    for (const server of cluster.servers) server.kill()
+    b.clockOffsetMs -= 20_000
+    await b.start()
+    expect(shown([b])).toEqual([undefined])
+  })
+
+  test('is withdrawn by the next start of its author if it has a signal, even without persistence', async () => {
+    const [cluster, a, b, c] = await startThree()
+    await a.node.set(notes, 'CF/104', 'bound', { signal: new AbortController().signal })
+    await cluster.pass(5000)
+    a.kill()
+    await cluster.pass(5000)
+    expect(shown([b, c], 'notes')).toEqual(['bound', 'bound'])
+    await a.start()
+    await cluster.pass(3000)
+    expect(shown([a, b, c], 'notes')).toEqual(none)
+  })
+
+  test('is withdrawn by the next start of its author if it has a signal and a time to live', async () => {
+    const [cluster, a, b, c] = await startThree()
+    await a.node.set(db, 'CF/104', 'bound', { signal: new AbortController().signal, ttlMs: dayMs })
+    await cluster.pass(5000)
+    a.kill()
+    await cluster.pass(5000)
+    expect(shown([b, c])).toEqual(['bound', 'bound'])
+    await a.start()
+    await cluster.pass(3000)
+    expect(shown([a, b, c])).toEqual(none)
+  })
+})
+
+describe('the values of a departed server', () => {
+  test.for([db, 'notes'])(
+    'are relayed by a head office without the channel %s',
+    async (channel) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      for (const name of ['server2', 'server3']) cluster.hub.line([name], { nat: true })
+      await cluster.add(1, { channels: ['device_state'] })
+      const options = { channels: [db, notes], peers: ['server1'] }
+      const [first] = await cluster.add(1, options)
+      await first!.node.set(channel, 'CF/104', '0170')
+      await cluster.pass(5000)
+      await first!.stop()
+      const [second] = await cluster.add(1, options)
+      await cluster.letRun(second!.node.settled())
+      expect(shown([second!], channel)).toEqual(['0170'])
+    },
+  )
+
+  test.for(['server3', entityIdOf(3)])(
+    'are deleted from mailboxes by forget %s, even after a restart of the caller',
+    async (name) => {
+      const [cluster, a, b, c] = await startThree()
+      await c.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
+      await cluster.pass(2000)
+      c.kill()
+      await cluster.pass(5000)
+      await a.stop()
+      await a.start()
+      await cluster.pass(5000)
+      expect(await a.node.forget(name)).toBe(true)
+      await cluster.pass(2000)
+      for (const { node } of [a, b]) {
+        expect(node.list('mwi')).toEqual([])
+        expect(await cluster.letRun(node.check())).toMatchObject({ agreed: true })
+      }
+    },
+  )
+})
+
+describe('a cluster with an earlier release', () => {
+  test.for(['0.3', '0.4', '0.5', '0.6'] as const)(
+    'converges on values, deletions and expiries with %s',
+    async (release) => {
+      const [cluster, a, b, old] = await startThree({ channels: ['mwi'] })
+      await old.stop()
+      old.release = await libraryOf(release)
+      await old.start()
+      const counts = { newMessages: 1, oldMessages: 0 }
+      for (let number = 0; number < 900; number += 1) {
+        void [a, b, old][number % 3]!.node.set('mwi', `${number}@default`, counts)
+      }
+      // All servers report this one for the first time.
+      for (const [newMessages, { node }] of [old, b, a].entries()) {
+        void node.set('mwi', 'tie@default', { ...counts, newMessages }, { time: 0 })
+      }
+      await a.node.set('mwi', 'brief@default', counts, { ttlMs: 5000 })
+      await cluster.pass(2000)
+      await b.stop()
+      await Promise.all([a.node.unset('mwi', '2@default'), old.node.unset('mwi', '0@default')])
+      await cluster.pass(20_000)
+      expect(old.node.list('mwi')).toEqual(a.node.list('mwi'))
+      expect(a.node.list('mwi')).toHaveLength(899)
+      const bytes = (): number => a.node.stats()['bytes_in']! + old.node.stats()['bytes_in']!
+      const before = bytes()
+      await cluster.pass(60_000)
+      // The values of the server that has left alone have 30 kB.
+      expect(bytes() - before).toBeLessThan(20_000)
+    },
+  )
+})

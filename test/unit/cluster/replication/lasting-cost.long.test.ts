@@ -6,7 +6,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { deletionsMax } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
 import { within } from '../../../support/virtual-wait.ts'
 
@@ -29,50 +29,52 @@ async function fill(
   await cluster.pass(5000)
 }
 
-test('one changed value among 100,000 costs a sync a few kB, and touches only the values of its bucket', async () => {
-  let checks = 0
-  const notes = defineChannel({
-    name: 'notes',
-    value: (value): value is string => (checks += 1) > 0 && value !== 0,
-    lasting: true,
+describe('the sync of lasting values', () => {
+  test('transfers one bucket of a few kB for one changed value among 100,000', async () => {
+    let checks = 0
+    const notes = defineChannel({
+      name: 'notes',
+      value: (value): value is string => (checks += 1) > 0 && value !== 0,
+      lasting: true,
+    })
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b, c] = (await cluster.add(3, { channels: [notes] })) as Servers
+    await fill(cluster, c, 'notes', 100_000)
+    cluster.hub.partition([b.name])
+    await c.node.set(notes, 'name/7', 'changed')
+    await cluster.pass(100)
+    await c.stop()
+    await cluster.pass(10_000)
+    const [before, checksBefore] = [bytesIn([b]), checks]
+    cluster.hub.heal()
+    await within(cluster, () => b.node.get(notes, 'name/7') === 'changed', 5000)
+    expect(bytesIn([b]) - before).toBeLessThan(8000)
+    expect(checks - checksBefore).toBeLessThan(100)
+    expect(await cluster.letRun(a.node.check())).toMatchObject({
+      members: expect.arrayContaining([expect.objectContaining({ verdict: 'agrees' })]),
+    })
   })
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [a, b, c] = (await cluster.add(3, { channels: [notes] })) as Servers
-  await fill(cluster, c, 'notes', 100_000)
-  cluster.hub.partition([b.name])
-  await c.node.set(notes, 'name/7', 'changed')
-  await cluster.pass(100)
-  await c.stop()
-  await cluster.pass(10_000)
-  const [before, checksBefore] = [bytesIn([b]), checks]
-  cluster.hub.heal()
-  await within(cluster, () => b.node.get(notes, 'name/7') === 'changed', 5000)
-  expect(bytesIn([b]) - before).toBeLessThan(8000)
-  expect(checks - checksBefore).toBeLessThan(100)
-  expect(await cluster.letRun(a.node.check())).toMatchObject({
-    members: expect.arrayContaining([expect.objectContaining({ verdict: 'agrees' })]),
-  })
-})
 
-test.for([0, 100])(
-  'the values of a server that has left add little to 50 writes a second, with a round trip of %i ms',
-  async (roundTripMs) => {
-    const traffic = async (count: number): Promise<number> => {
-      const cluster = new VirtualCluster({ seed: 1 })
-      if (roundTripMs > 0) cluster.hub.line(['server2'], { roundTripMs })
-      const [a, b, c] = (await cluster.add(3, { channels: [db], peers: ['server1'] })) as Servers
-      await fill(cluster, c, db, count)
-      await c.stop()
-      const before = bytesIn([a, b])
-      for (let change = 0; change < 3000; change += 1) {
-        void a.node.set(db, `busy/${change % 50}`, `${change}`)
-        await cluster.pass(20)
+  test.for([0, 100])(
+    'adds little traffic for the values of a departed server, at a round trip of %i ms',
+    async (roundTripMs) => {
+      const traffic = async (count: number): Promise<number> => {
+        const cluster = new VirtualCluster({ seed: 1 })
+        if (roundTripMs > 0) cluster.hub.line(['server2'], { roundTripMs })
+        const [a, b, c] = (await cluster.add(3, { channels: [db], peers: ['server1'] })) as Servers
+        await fill(cluster, c, db, count)
+        await c.stop()
+        const before = bytesIn([a, b])
+        for (let change = 0; change < 3000; change += 1) {
+          void a.node.set(db, `busy/${change % 50}`, `${change}`)
+          await cluster.pass(20)
+        }
+        return bytesIn([a, b]) - before
       }
-      return bytesIn([a, b]) - before
-    }
-    expect(await traffic(20_000)).toBeLessThan(1.5 * (await traffic(0)))
-  },
-)
+      expect(await traffic(20_000)).toBeLessThan(1.5 * (await traffic(0)))
+    },
+  )
+})
 
 /** A million take some minutes. */
 function heapBytes(): number {
@@ -81,32 +83,30 @@ function heapBytes(): number {
   return process.memoryUsage().heapUsed
 }
 
-test('invariant 7: a compaction frees the old segment of the own feed', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [{ node }] = (await cluster.add(1)) as Servers
-  async function setDevices(count: number, state: 'INUSE' | 'RINGING'): Promise<void> {
-    for (let number = 0; number < count; number += 1) {
-      void node.set('device_state', `PJSIP/${number}`, state)
-    }
-    await cluster.pass(90_000)
-  }
-
-  const emptyBytes = heapBytes()
-  await setDevices(50_000, 'INUSE')
-  const filledBytes = heapBytes() - emptyBytes
-
-  // A compaction begins when the overwritten values outnumber the live ones.
-  await setDevices(50_000, 'RINGING')
-  await setDevices(5000, 'INUSE')
-  expect(heapBytes() - emptyBytes).toBeLessThan(1.4 * filledBytes)
-})
-
 const names = Number(process.env['NAMES'] ?? 150_000)
 
-test(
-  `invariant 7: memory and disk stay flat over ${names} names`,
-  { timeout: 10 * names },
-  async () => {
+describe('memory and disk (invariant 7)', () => {
+  test('are freed of the old segment by a compaction', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [{ node }] = (await cluster.add(1)) as Servers
+    async function setDevices(count: number, state: 'INUSE' | 'RINGING'): Promise<void> {
+      for (let number = 0; number < count; number += 1) {
+        void node.set('device_state', `PJSIP/${number}`, state)
+      }
+      await cluster.pass(90_000)
+    }
+
+    const emptyBytes = heapBytes()
+    await setDevices(50_000, 'INUSE')
+    const filledBytes = heapBytes() - emptyBytes
+
+    // A compaction begins when the overwritten values outnumber the live ones.
+    await setDevices(50_000, 'RINGING')
+    await setDevices(5000, 'INUSE')
+    expect(heapBytes() - emptyBytes).toBeLessThan(1.4 * filledBytes)
+  })
+
+  test(`stay flat while ${names} keys come and go`, { timeout: 10 * names }, async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [server] = (await cluster.add(1, { channels: [db] })) as Servers
     const sizes: (readonly [heap: number, disk: number])[] = []
@@ -121,23 +121,27 @@ test(
     expect(server.disk.size).toBeLessThan(deletionsMax + 200)
     expect(sizes[1]![0] - sizes[0]![0]).toBeLessThan(5e6)
     expect(sizes[1]![1]).toBeLessThan(1.05 * sizes[0]![1])
-  },
-)
+  })
 
-test('invariant 7: each of 10,000 runs that writes leaves less than 100 bytes on the other servers', async () => {
-  const cluster = new VirtualCluster({ seed: 1 })
-  const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
-  await cluster.settle()
-  for (let run = 0; run < 10_000; run += 1) {
-    // A start reads the whole disk. A new entity ID begins a new writer just as a start does, and
-    // keeps the test quick.
-    if (run < 300) await writer.stop().then(() => writer.start())
-    else await writer.node.useEntity(entityIdOf(run))
-    for (const value of ['first', 'second']) await writer.node.set(db, 'desk/1', `${value} ${run}`)
-    if (run % 20 === 0) await cluster.pass(100)
-  }
-  await cluster.pass(10_000)
-  expect(reader.node.get(db, 'desk/1')).toBe('second 9999')
-  expect([...reader.disk.keys()].filter((name) => name.startsWith('retired/'))).toHaveLength(10_000)
-  expect(bytesOn(reader)).toBeLessThan(100 * 10_000)
+  test('grow by less than 100 bytes for each of 10,000 runs of another server', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
+    await cluster.settle()
+    for (let run = 0; run < 10_000; run += 1) {
+      // A start reads the whole disk. A new entity ID begins a new writer just as a start does, and
+      // keeps the test quick.
+      if (run < 300) await writer.stop().then(() => writer.start())
+      else await writer.node.useEntity(entityIdOf(run))
+      for (const value of ['first', 'second']) {
+        await writer.node.set(db, 'desk/1', `${value} ${run}`)
+      }
+      if (run % 20 === 0) await cluster.pass(100)
+    }
+    await cluster.pass(10_000)
+    expect(reader.node.get(db, 'desk/1')).toBe('second 9999')
+    expect([...reader.disk.keys()].filter((name) => name.startsWith('retired/'))).toHaveLength(
+      10_000,
+    )
+    expect(bytesOn(reader)).toBeLessThan(100 * 10_000)
+  })
 })

@@ -1,5 +1,5 @@
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { allAlive, within } from '../../../support/virtual-wait.ts'
 
 const night = 'Custom:night'
@@ -19,177 +19,179 @@ const counts = (newMessages: number): { newMessages: number; oldMessages: number
   oldMessages: 0,
 })
 
-test('night mode and waiting messages outlive the server that set them, without a flicker, also for new servers', async () => {
-  const [cluster, a, b, c] = await createCluster(3)
-  void a!.node.set('device_state', night, 'INUSE')
-  void a!.node.set('mwi', mailbox, counts(2))
-  await cluster.pass(1000)
-  const changes: unknown[] = []
-  for (const { node } of [b!, c!]) {
-    node.addEventListener('change', ({ detail }) => changes.push(detail))
-  }
-  a!.kill()
-  await cluster.pass(10_000)
-  const [d] = await cluster.add(1, { latestDevices: ['Custom:night*'] })
-  await cluster.pass(3000)
-  for (const server of [b!, c!, d!]) {
-    expect([nightOf(server), messagesOf(server)]).toEqual(['INUSE', 2])
-  }
-  expect(changes).toEqual([])
-  // Also in the lists of a server that never met the dead one.
-  expect([...d!.node.entries('mwi')]).toEqual([
-    expect.objectContaining({ entity: entityIdOf(1), value: counts(2), status: 'dead' }),
-  ])
-  expect(d!.node.explain('mwi', mailbox).entries).toEqual([...d!.node.entries('mwi')])
-  void c!.node.set('device_state', night, 'NOT_INUSE')
-  void c!.node.set('mwi', mailbox, counts(0))
-  await cluster.pass(3000)
-  await a!.start()
-  await cluster.pass(10_000)
-  for (const server of cluster.servers) {
-    expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 0])
-  }
-})
-
-test.each([0, 600_000, -600_000])(
-  'a later write wins over a server that is cut off, with a clock that is wrong by %i ms',
-  async (offset) => {
+describe('a lasting value', () => {
+  test('outlives its author without flicker, also for new servers', async () => {
     const [cluster, a, b, c] = await createCluster(3)
-    a!.clockOffsetMs = offset
     void a!.node.set('device_state', night, 'INUSE')
-    void a!.node.set('mwi', mailbox, counts(1))
+    void a!.node.set('mwi', mailbox, counts(2))
     await cluster.pass(1000)
-    cluster.hub.partition(['server1'])
-    await cluster.pass(15_000)
-    void b!.node.set('device_state', night, 'NOT_INUSE')
-    void b!.node.set('mwi', mailbox, counts(0))
-    await cluster.pass(1000)
-    cluster.hub.heal()
-    await cluster.pass(15_000)
-    for (const server of [a!, b!, c!]) {
+    const changes: unknown[] = []
+    for (const { node } of [b!, c!]) {
+      node.addEventListener('change', ({ detail }) => changes.push(detail))
+    }
+    a!.kill()
+    await cluster.pass(10_000)
+    const [d] = await cluster.add(1, { latestDevices: ['Custom:night*'] })
+    await cluster.pass(3000)
+    for (const server of [b!, c!, d!]) {
+      expect([nightOf(server), messagesOf(server)]).toEqual(['INUSE', 2])
+    }
+    expect(changes).toEqual([])
+    // Also in the lists of a server that never met the dead one.
+    expect([...d!.node.entries('mwi')]).toEqual([
+      expect.objectContaining({ entity: entityIdOf(1), value: counts(2), status: 'dead' }),
+    ])
+    expect(d!.node.explain('mwi', mailbox).entries).toEqual([...d!.node.entries('mwi')])
+    void c!.node.set('device_state', night, 'NOT_INUSE')
+    void c!.node.set('mwi', mailbox, counts(0))
+    await cluster.pass(3000)
+    await a!.start()
+    await cluster.pass(10_000)
+    for (const server of cluster.servers) {
       expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 0])
     }
-  },
-)
+  })
 
-test('when all servers restart, each one knows the newest values at once, also those of a server that never returns', async () => {
-  const [cluster, a, b, c] = await createCluster(3)
-  void b!.node.set('device_state', night, 'INUSE')
-  await cluster.pass(100)
-  void a!.node.set('device_state', night, 'NOT_INUSE')
-  void a!.node.set('mwi', mailbox, counts(3))
-  await cluster.pass(1000)
-  for (const server of [a!, b!, c!]) server.kill({ power: true })
-  await cluster.pass(60_000)
-  await b!.start()
-  expect([nightOf(b!), messagesOf(b!)]).toEqual(['NOT_INUSE', 3])
-  await c!.start()
-  await cluster.pass(20_000)
-  for (const server of [b!, c!]) {
-    expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 3])
-  }
-})
+  test.each([0, 600_000, -600_000])(
+    'is replaced by a later write behind a partition, with a clock offset of %i ms',
+    async (offset) => {
+      const [cluster, a, b, c] = await createCluster(3)
+      a!.clockOffsetMs = offset
+      void a!.node.set('device_state', night, 'INUSE')
+      void a!.node.set('mwi', mailbox, counts(1))
+      await cluster.pass(1000)
+      cluster.hub.partition(['server1'])
+      await cluster.pass(15_000)
+      void b!.node.set('device_state', night, 'NOT_INUSE')
+      void b!.node.set('mwi', mailbox, counts(0))
+      await cluster.pass(1000)
+      cluster.hub.heal()
+      await cluster.pass(15_000)
+      for (const server of [a!, b!, c!]) {
+        expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 0])
+      }
+    },
+  )
 
-test('a lasting value can be unset on any server, and does not return with one that was away', async () => {
-  const [cluster, a, b, c] = await createCluster(3)
-  void a!.node.set('device_state', night, 'INUSE')
-  await cluster.pass(1000)
-  a!.kill()
-  await cluster.pass(10_000)
-  expect(await b!.node.unset('device_state', night)).toBe(true)
-  expect(await b!.node.unset('device_state', night)).toBe(false)
-  await cluster.pass(1000)
-  expect([nightOf(b!), nightOf(c!)]).toEqual([undefined, undefined])
-  await a!.start()
-  await cluster.pass(10_000)
-  for (const server of [a!, b!, c!]) {
-    expect(nightOf(server)).toBeUndefined()
-    expect(server.node.list('device_state')).toEqual([])
-  }
-  // After a minute, only the record of the deletion is left.
-  await cluster.pass(62_000)
-  for (const { node, disk } of [a!, b!, c!]) {
-    const records = [...disk].flatMap(([name, record]) =>
-      name.includes(night) ? [(record as unknown[])[0]] : [],
-    )
-    expect([node.stats()['own_entries'], records]).toEqual([0, [null]])
-  }
-})
-
-test('a value that was set during a cut reaches the other side, although its server died meanwhile', async () => {
-  const [cluster, a, b, c, d] = await createCluster(4)
-  cluster.hub.partition(['server1', 'server2'], ['server3', 'server4'])
-  await cluster.pass(10_000)
-  void a!.node.set('mwi', mailbox, counts(1))
-  await cluster.pass(1000)
-  a!.kill()
-  await cluster.pass(60_000)
-  expect([b!, c!, d!].map(messagesOf)).toEqual([1, undefined, undefined])
-  cluster.hub.heal()
-  // The last server is connected with one of the others only.
-  cluster.hub.cut('server2', 'server4')
-  await within(cluster, () => messagesOf(c!) === 1, 15_000)
-  await within(cluster, () => messagesOf(d!) === 1, 200)
-})
-
-test('the last value of a dying server, which only one other server got, reaches all of them', async () => {
-  const [cluster, a, ...others] = await createCluster(8)
-  await cluster.pass(20_000)
-  for (const { name } of others.slice(1)) cluster.hub.cut('server1', name)
-  void a!.node.set('device_state', night, 'INUSE')
-  await cluster.pass(20)
-  a!.kill({ power: true })
-  expect(others.filter((server) => nightOf(server) === 'INUSE')).toHaveLength(1)
-  await within(cluster, () => others.every((server) => nightOf(server) === 'INUSE'), 4000)
-})
-
-test('a server that got its own value back after its disk was lost keeps it again', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  void a!.node.set('device_state', night, 'INUSE')
-  await cluster.pass(1000)
-  a!.kill()
-  await cluster.pass(5000)
-  a!.disk.clear()
-  await a!.start()
-  await cluster.pass(5000)
-  for (const server of [a!, b!]) server.kill()
-  await a!.start()
-  expect(nightOf(a!)).toBe('INUSE')
-})
-
-test('invariant 7: servers come to rest after many lasting names have come and gone on both sides of a cut', async () => {
-  const [cluster, ...servers] = await createCluster(3)
-  cluster.hub.partition(['server1'])
-  for (let number = 0; number < 8000; number += 1) {
-    for (const { name, node } of servers) {
-      void node.set('mwi', `${number}@${name}`, counts(1))
-      void node.unset('mwi', `${number}@${name}`)
+  test('survives a restart of the whole cluster, even if its author never returns', async () => {
+    const [cluster, a, b, c] = await createCluster(3)
+    void b!.node.set('device_state', night, 'INUSE')
+    await cluster.pass(100)
+    void a!.node.set('device_state', night, 'NOT_INUSE')
+    void a!.node.set('mwi', mailbox, counts(3))
+    await cluster.pass(1000)
+    for (const server of [a!, b!, c!]) server.kill({ power: true })
+    await cluster.pass(60_000)
+    await b!.start()
+    expect([nightOf(b!), messagesOf(b!)]).toEqual(['NOT_INUSE', 3])
+    await c!.start()
+    await cluster.pass(20_000)
+    for (const server of [b!, c!]) {
+      expect([nightOf(server), messagesOf(server)]).toEqual(['NOT_INUSE', 3])
     }
-    if (number % 100 === 0) await cluster.pass(100)
-  }
-  cluster.hub.heal()
-  await cluster.pass(30_000)
-  const bytes = (): number => servers[0]!.node.stats()['bytes_in']!
-  const before = bytes()
-  await cluster.pass(20_000)
-  expect(bytes() - before).toBeLessThan(20_000)
-  for (const { node, disk } of servers) {
-    expect(node.list('mwi')).toEqual([])
-    expect(disk.size).toBeLessThan(10_100)
-  }
-})
+  })
 
-test('all agree on the night mode when a server that has lost its disk gives another value the time of its last one', async () => {
-  const [cluster, a, b] = await createCluster(2)
-  // The first report of an Asterisk has this time.
-  void a!.node.set('device_state', night, 'NOT_INUSE', { time: 0 })
-  await cluster.pass(1000)
-  a!.kill()
-  a!.disk.clear()
-  await a!.start({ prepare: () => a!.node.set('device_state', night, 'INUSE', { time: 0 }) })
-  await cluster.pass(15_000)
-  expect([a!, b!].map(nightOf)).toEqual(['NOT_INUSE', 'NOT_INUSE'])
-  for (const server of [a!, b!]) server.kill()
-  await a!.start()
-  expect(nightOf(a!)).toBe('NOT_INUSE')
+  test('stays deleted when its author returns', async () => {
+    const [cluster, a, b, c] = await createCluster(3)
+    void a!.node.set('device_state', night, 'INUSE')
+    await cluster.pass(1000)
+    a!.kill()
+    await cluster.pass(10_000)
+    expect(await b!.node.unset('device_state', night)).toBe(true)
+    expect(await b!.node.unset('device_state', night)).toBe(false)
+    await cluster.pass(1000)
+    expect([nightOf(b!), nightOf(c!)]).toEqual([undefined, undefined])
+    await a!.start()
+    await cluster.pass(10_000)
+    for (const server of [a!, b!, c!]) {
+      expect(nightOf(server)).toBeUndefined()
+      expect(server.node.list('device_state')).toEqual([])
+    }
+    // After a minute, only the record of the deletion is left.
+    await cluster.pass(62_000)
+    for (const { node, disk } of [a!, b!, c!]) {
+      const records = [...disk].flatMap(([name, record]) =>
+        name.includes(night) ? [(record as unknown[])[0]] : [],
+      )
+      expect([node.stats()['own_entries'], records]).toEqual([0, [null]])
+    }
+  })
+
+  test('crosses a healed partition after its author has died', async () => {
+    const [cluster, a, b, c, d] = await createCluster(4)
+    cluster.hub.partition(['server1', 'server2'], ['server3', 'server4'])
+    await cluster.pass(10_000)
+    void a!.node.set('mwi', mailbox, counts(1))
+    await cluster.pass(1000)
+    a!.kill()
+    await cluster.pass(60_000)
+    expect([b!, c!, d!].map(messagesOf)).toEqual([1, undefined, undefined])
+    cluster.hub.heal()
+    // The last server is connected with one of the others only.
+    cluster.hub.cut('server2', 'server4')
+    await within(cluster, () => messagesOf(c!) === 1, 15_000)
+    await within(cluster, () => messagesOf(d!) === 1, 200)
+  })
+
+  test('reaches all servers if only one got it before its author died', async () => {
+    const [cluster, a, ...others] = await createCluster(8)
+    await cluster.pass(20_000)
+    for (const { name } of others.slice(1)) cluster.hub.cut('server1', name)
+    void a!.node.set('device_state', night, 'INUSE')
+    await cluster.pass(20)
+    a!.kill({ power: true })
+    expect(others.filter((server) => nightOf(server) === 'INUSE')).toHaveLength(1)
+    await within(cluster, () => others.every((server) => nightOf(server) === 'INUSE'), 4000)
+  })
+
+  test('is persisted again by an author that lost its disk', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    void a!.node.set('device_state', night, 'INUSE')
+    await cluster.pass(1000)
+    a!.kill()
+    await cluster.pass(5000)
+    a!.disk.clear()
+    await a!.start()
+    await cluster.pass(5000)
+    for (const server of [a!, b!]) server.kill()
+    await a!.start()
+    expect(nightOf(a!)).toBe('INUSE')
+  })
+
+  test('causes no more traffic after many keys were deleted across a partition (invariant 7)', async () => {
+    const [cluster, ...servers] = await createCluster(3)
+    cluster.hub.partition(['server1'])
+    for (let number = 0; number < 8000; number += 1) {
+      for (const { name, node } of servers) {
+        void node.set('mwi', `${number}@${name}`, counts(1))
+        void node.unset('mwi', `${number}@${name}`)
+      }
+      if (number % 100 === 0) await cluster.pass(100)
+    }
+    cluster.hub.heal()
+    await cluster.pass(30_000)
+    const bytes = (): number => servers[0]!.node.stats()['bytes_in']!
+    const before = bytes()
+    await cluster.pass(20_000)
+    expect(bytes() - before).toBeLessThan(20_000)
+    for (const { node, disk } of servers) {
+      expect(node.list('mwi')).toEqual([])
+      expect(disk.size).toBeLessThan(10_100)
+    }
+  })
+
+  test('converges when an author that lost its disk reuses its timestamp', async () => {
+    const [cluster, a, b] = await createCluster(2)
+    // The first report of an Asterisk has this time.
+    void a!.node.set('device_state', night, 'NOT_INUSE', { time: 0 })
+    await cluster.pass(1000)
+    a!.kill()
+    a!.disk.clear()
+    await a!.start({ prepare: () => a!.node.set('device_state', night, 'INUSE', { time: 0 }) })
+    await cluster.pass(15_000)
+    expect([a!, b!].map(nightOf)).toEqual(['NOT_INUSE', 'NOT_INUSE'])
+    for (const server of [a!, b!]) server.kill()
+    await a!.start()
+    expect(nightOf(a!)).toBe('NOT_INUSE')
+  })
 })

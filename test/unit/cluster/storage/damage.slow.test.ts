@@ -16,7 +16,7 @@ import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
 import { seededRandom } from '../../../../src/testing/virtual-clock.ts'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { makeDirectory } from '../../../support/machine.ts'
 import { libraryOf } from '../../../support/releases.ts'
 
@@ -69,15 +69,6 @@ const cases: [name: string, code: string, change: (store: string) => unknown][] 
   ],
 ]
 
-test.for(cases)('%s is %s', async ([, code, change]) => {
-  const dataDirectory = mkdtempSync(join(directory, 'data-'))
-  await using node = createNode({ dataDirectory, mdns: false, listen: ['127.0.0.1:0'] })
-  // The second start writes a table.
-  for (let run = 0; run < 2; run += 1) await node.start().then(() => node.stop())
-  await change(join(dataDirectory, 'store'))
-  await expect(node.start()).rejects.toMatchObject({ code })
-})
-
 const nodeIn = (dataDirectory: string, options = {}, create = createNode): Node =>
   create({
     dataDirectory,
@@ -111,84 +102,94 @@ const numbers = Object.fromEntries(
   Array.from({ length: 40 }, (_, index) => [`desk/${index}`, `0171555${1000 + 37 * index}`]),
 )
 
-test('a record that is not JSON is left out, and an alarm names it', async () => {
-  const dataDirectory = await directoryWith(numbers)
-  await writeRaw(join(dataDirectory, 'store'))
-
-  await using node = nodeIn(dataDirectory)
-  await node.start()
-  expect(valuesOf(node)).toEqual(numbers)
-  expect(await damageAlarmsOf(node)).toEqual([expect.stringContaining('left out 1 ("entity")')])
-})
-
-test('invariant 17: a changed bit does not reach a healthy server, which repairs the value', async () => {
-  const dataDirectory = mkdtempSync(join(directory, 'data-'))
-  await using healthy = nodeIn(mkdtempSync(join(directory, 'data-')))
-  await healthy.start()
-  await using damaged = nodeIn(dataDirectory, { peers: healthy.addresses() })
-  await damaged.start()
-  await damaged.set('shared_db', 'desk/1', '01715550123')
-  await healthy.until(() => healthy.get('shared_db', 'desk/1'))
-  await damaged.stop()
-
-  // Opening the store moves its log into a table.
-  const store = join(dataDirectory, 'store')
-  const level = new ClassicLevel(store, { compression: false })
-  await level.open()
-  await level.close()
-  const table = fileOf(store, /\.ldb$/)
-  const text = readFileSync(table, 'latin1')
-  expect(text).toContain('01715550123')
-  writeFileSync(table, text.replaceAll('01715550123', '01715550127'), 'latin1')
-
-  await damaged.start()
-  await damaged.settled()
-  expect(healthy.get('shared_db', 'desk/1')).toBe('01715550123')
-  expect(damaged.get('shared_db', 'desk/1')).toBe('01715550123')
-  expect(await damageAlarmsOf(damaged)).toEqual([expect.stringContaining('desk/1')])
-})
-
 const seed = Number(process.env['SEED'] ?? 1)
 
-test(`invariant 17: with any changed bit a start has the right values, or reports damage (SEED=${seed})`, async () => {
-  const original = await directoryWith(numbers)
-  const random = seededRandom(seed)
-  const outcomes = { right: 0, reported: 0, refused: 0 }
+describe('a damaged store', () => {
+  test.for(cases)('reports %s as %s', async ([, code, change]) => {
+    const dataDirectory = mkdtempSync(join(directory, 'data-'))
+    await using node = createNode({ dataDirectory, mdns: false, listen: ['127.0.0.1:0'] })
+    // The second start writes a table.
+    for (let run = 0; run < 2; run += 1) await node.start().then(() => node.stop())
+    await change(join(dataDirectory, 'store'))
+    await expect(node.start()).rejects.toMatchObject({ code })
+  })
 
-  for (let round = 0; round < 120; round += 1) {
-    const dataDirectory = mkdtempSync(join(directory, 'bit-'))
-    cpSync(original, dataDirectory, { recursive: true })
-    const file = fileOf(
-      join(dataDirectory, 'store'),
-      [/\.ldb$/, /\.ldb$/, /\.log$/, /^MANIFEST/][round % 4]!,
-    )
-    const bytes = readFileSync(file)
-    const bit = Math.floor(random() * bytes.length * 8)
-    bytes[bit >> 3]! ^= 1 << (bit & 7)
-    writeFileSync(file, bytes)
+  test('skips a record that is not JSON, with an alarm', async () => {
+    const dataDirectory = await directoryWith(numbers)
+    await writeRaw(join(dataDirectory, 'store'))
 
-    const place = `bit ${bit} of ${file}`
-    const alarms: string[] = []
     await using node = nodeIn(dataDirectory)
-    node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
-    const refusal = await node.start().catch((error: unknown) => error)
-    if (refusal !== undefined) {
-      expect(refusal, place).toMatchObject({ code: 'store-damaged' })
-      outcomes.refused += 1
-    } else if (alarms.includes('not-kept')) {
-      expect(numbers, place).toMatchObject(valuesOf(node))
-      outcomes.reported += 1
-    } else {
-      expect(valuesOf(node), place).toEqual(numbers)
-      outcomes.right += 1
+    await node.start()
+    expect(valuesOf(node)).toEqual(numbers)
+    expect(await damageAlarmsOf(node)).toEqual([expect.stringContaining('left out 1 ("entity")')])
+  })
+
+  test('ensures that a changed bit does not reach a healthy server (invariant 17)', async () => {
+    const dataDirectory = mkdtempSync(join(directory, 'data-'))
+    await using healthy = nodeIn(mkdtempSync(join(directory, 'data-')))
+    await healthy.start()
+    await using damaged = nodeIn(dataDirectory, { peers: healthy.addresses() })
+    await damaged.start()
+    await damaged.set('shared_db', 'desk/1', '01715550123')
+    await healthy.until(() => healthy.get('shared_db', 'desk/1'))
+    await damaged.stop()
+
+    // Opening the store moves its log into a table.
+    const store = join(dataDirectory, 'store')
+    const level = new ClassicLevel(store, { compression: false })
+    await level.open()
+    await level.close()
+    const table = fileOf(store, /\.ldb$/)
+    const text = readFileSync(table, 'latin1')
+    expect(text).toContain('01715550123')
+    writeFileSync(table, text.replaceAll('01715550123', '01715550127'), 'latin1')
+
+    await damaged.start()
+    await damaged.settled()
+    expect(healthy.get('shared_db', 'desk/1')).toBe('01715550123')
+    expect(damaged.get('shared_db', 'desk/1')).toBe('01715550123')
+    expect(await damageAlarmsOf(damaged)).toEqual([expect.stringContaining('desk/1')])
+  })
+
+  test(`has the right values or reports damage, whichever bit changed (invariant 17, SEED=${seed})`, async () => {
+    const original = await directoryWith(numbers)
+    const random = seededRandom(seed)
+    const outcomes = { right: 0, reported: 0, refused: 0 }
+
+    for (let round = 0; round < 120; round += 1) {
+      const dataDirectory = mkdtempSync(join(directory, 'bit-'))
+      cpSync(original, dataDirectory, { recursive: true })
+      const file = fileOf(
+        join(dataDirectory, 'store'),
+        [/\.ldb$/, /\.ldb$/, /\.log$/, /^MANIFEST/][round % 4]!,
+      )
+      const bytes = readFileSync(file)
+      const bit = Math.floor(random() * bytes.length * 8)
+      bytes[bit >> 3]! ^= 1 << (bit & 7)
+      writeFileSync(file, bytes)
+
+      const place = `bit ${bit} of ${file}`
+      const alarms: string[] = []
+      await using node = nodeIn(dataDirectory)
+      node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
+      const refusal = await node.start().catch((error: unknown) => error)
+      if (refusal !== undefined) {
+        expect(refusal, place).toMatchObject({ code: 'store-damaged' })
+        outcomes.refused += 1
+      } else if (alarms.includes('not-kept')) {
+        expect(numbers, place).toMatchObject(valuesOf(node))
+        outcomes.reported += 1
+      } else {
+        expect(valuesOf(node), place).toEqual(numbers)
+        outcomes.right += 1
+      }
     }
-  }
-  expect(outcomes.reported).toBeGreaterThan(10)
+    expect(outcomes.reported).toBeGreaterThan(10)
+  })
 })
 
-test.for(['0.5', '0.6'] as const)(
-  'what release %s writes into a store of today is no damage',
-  async (release) => {
+describe('a store with checksums', () => {
+  test.for(['0.5', '0.6'] as const)('survives a downgrade to %s and back', async (release) => {
     const dataDirectory = await directoryWith(numbers)
     const earlier = nodeIn(dataDirectory, {}, await libraryOf(release))
     await earlier.start()
@@ -200,5 +201,5 @@ test.for(['0.5', '0.6'] as const)(
     await node.start()
     expect(valuesOf(node)).toEqual({ ...numbers, 'desk/1': 'changed' })
     expect(await damageAlarmsOf(node)).toEqual([])
-  },
-)
+  })
+})

@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { ClassicLevel } from 'classic-level'
 import { createNode, type Node } from 'lampfield'
-import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
 import { silentLog } from '../../../../src/cluster/environment.ts'
 import { openLevelStorage } from '../../../../src/cluster/storage/level-storage.ts'
 import { has } from '../../../support/machine.ts'
@@ -36,97 +36,39 @@ async function start(dataDirectory = directory): Promise<Node> {
   return node
 }
 
-test('invariant 8: an acknowledged Custom: state and the entity ID survive the process, other devices do not', async () => {
-  const first = await start()
-  const { entity } = first
-  await first.set('device_state', 'Custom:night', 'INUSE')
-  await first.set('device_state', 'Custom:gone', 'INUSE')
-  await first.unset('device_state', 'Custom:gone')
-  await first.set('device_state', 'PJSIP/alice', 'INUSE')
-  await first.stop()
-  const second = await start()
-  expect(second.entity).toBe(entity)
-  expect(second.list('device_state')).toEqual([{ key: 'Custom:night', value: 'INUSE' }])
-})
-
-test('invariant 8: the last of several states is kept, also when the disk is slow for the first', async (t) => {
-  const first = await start()
-  const level: { batch(...args: any[]): any } = ClassicLevel.prototype
-  const { batch } = level
-  const slow = vi.spyOn(level, 'batch').mockImplementationOnce(function (this: unknown) {
-    const chained = batch.call(this)
-    const write = chained.write.bind(chained)
-    chained.write = (options: unknown) => pass(300).then(() => write(options))
-    return chained
-  })
-  t.onTestFinished(() => slow.mockRestore())
-
-  const writes: Promise<void>[] = []
-  for (const state of ['INUSE', 'BUSY', 'RINGING', 'ONHOLD', 'NOT_INUSE'] as const) {
-    writes.push(first.set('device_state', 'Custom:door', state))
-    await Promise.resolve()
-  }
-  await Promise.all(writes)
-  await first.stop()
-  expect((await start()).get('device_state', 'Custom:door')).toBe('NOT_INUSE')
-})
-
-test('two nodes cannot use one data directory, and the second one says what to do', async () => {
-  await start()
-  const second = createNode({ dataDirectory: directory, mdns: false, listen: ['127.0.0.1:0'] })
-  await expect(second.start()).rejects.toMatchObject({
-    code: 'data-directory-in-use',
-    message: expect.stringContaining('another data directory'),
-  })
-  expect(second.status).toBe('stopped')
-})
-
-test('a damaged store is reported and left as it is', async () => {
-  await (await start()).stop()
-  const store = join(directory, 'store')
-  unlinkSync(join(store, 'CURRENT'))
-  const files = readdirSync(store)
-  await expect(start()).rejects.toMatchObject({
-    code: 'store-damaged',
-    message: expect.stringContaining('restore a copy'),
-  })
-  expect(readdirSync(store)).toEqual(files)
-})
-
-test.runIf(has('root', 'mount'))(
-  'a full disk stops no lamp, and the state is written when there is room again',
-  async () => {
-    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
-    try {
-      const node = await start()
-      const { bavail, bsize } = statfsSync(directory)
-      writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
-      // LevelDB has some room in the last block of its log.
-      const fill = async (): Promise<void> => {
-        for (let number = 0; number < 100; number += 1) {
-          await node.set('device_state', `Custom:${number}${'x'.repeat(400)}`, 'INUSE')
+describe('a node on a full disk', () => {
+  test.runIf(has('root', 'mount'))(
+    'keeps changing states, and persists them once there is space',
+    async () => {
+      execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
+      try {
+        const node = await start()
+        const { bavail, bsize } = statfsSync(directory)
+        writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
+        // LevelDB has some room in the last block of its log.
+        const fill = async (): Promise<void> => {
+          for (let number = 0; number < 100; number += 1) {
+            await node.set('device_state', `Custom:${number}${'x'.repeat(400)}`, 'INUSE')
+          }
         }
+        await expect(fill()).rejects.toMatchObject({ code: 'not-kept' })
+        await node.set('device_state', 'Custom:late', 'BUSY').catch(() => {})
+        expect(node.get('device_state', 'Custom:late')).toBe('BUSY')
+        await node.until(() => node.members()[0]!.alarms.length > 0)
+        unlinkSync(join(directory, 'filler'))
+        await node.until(() => node.members()[0]!.alarms.length === 0)
+        await node.stop()
+        const next = await start()
+        expect(next.get('device_state', 'Custom:late')).toBe('BUSY')
+        await next.stop()
+      } finally {
+        // After a failure the node still uses it.
+        execFileSync('umount', ['--lazy', directory])
       }
-      await expect(fill()).rejects.toMatchObject({ code: 'not-kept' })
-      await node.set('device_state', 'Custom:late', 'BUSY').catch(() => {})
-      expect(node.get('device_state', 'Custom:late')).toBe('BUSY')
-      await node.until(() => node.members()[0]!.alarms.length > 0)
-      unlinkSync(join(directory, 'filler'))
-      await node.until(() => node.members()[0]!.alarms.length === 0)
-      await node.stop()
-      const next = await start()
-      expect(next.get('device_state', 'Custom:late')).toBe('BUSY')
-      await next.stop()
-    } finally {
-      // After a failure the node still uses it.
-      execFileSync('umount', ['--lazy', directory])
-    }
-  },
-)
+    },
+  )
 
-test.runIf(has('root', 'mount'))(
-  'a node starts on a full disk, with its kept states and an alarm',
-  async () => {
+  test.runIf(has('root', 'mount'))('starts with its persisted states and an alarm', async () => {
     execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs', directory])
     try {
       const first = await start()
@@ -155,37 +97,98 @@ test.runIf(has('root', 'mount'))(
     } finally {
       execFileSync('umount', ['--lazy', directory])
     }
-  },
-)
-
-test('a changed bit in the log of the store is an alarm, until the next start', async () => {
-  const first = await start()
-  for (const name of ['a', 'b', 'c']) await first.set('device_state', `Custom:${name}`, 'INUSE')
-  await first.stop()
-  const store = join(directory, 'store')
-  const log = join(
-    store,
-    readdirSync(store).find((file) => file.endsWith('.log'))!,
-  )
-  const bytes = readFileSync(log)
-  bytes[bytes.indexOf('Custom:b')]! ^= 1
-  writeFileSync(log, bytes)
-  const second = await start()
-  expect(second.list('device_state').map(({ key }) => key)).toEqual(['Custom:a'])
-  await second.set('device_state', 'Custom:b', 'INUSE')
-  expect(second.members()[0]!.alarms).toEqual([
-    expect.stringMatching(/store in .* was damaged, and \d+ bytes of its latest changes are lost/),
-  ])
-  await second.stop()
-  expect((await start()).members()[0]!.alarms).toEqual([])
+  })
 })
 
-test('a value that waits behind another write when the store is closed reaches the disk', async () => {
-  const storage = await openLevelStorage(join(directory, 'store'), silentLog)
-  const first = storage.write('first', 1)
-  await Promise.resolve()
-  await Promise.all([first, storage.write('second', 2), storage.close()])
-  const again = await openLevelStorage(join(directory, 'store'), silentLog)
-  expect(Object.fromEntries(await again.read())).toEqual({ first: 1, second: 2 })
-  await again.close()
+describe('the store', () => {
+  test('persists the entity ID and only the Custom: states (invariant 8)', async () => {
+    const first = await start()
+    const { entity } = first
+    await first.set('device_state', 'Custom:night', 'INUSE')
+    await first.set('device_state', 'Custom:gone', 'INUSE')
+    await first.unset('device_state', 'Custom:gone')
+    await first.set('device_state', 'PJSIP/alice', 'INUSE')
+    await first.stop()
+    const second = await start()
+    expect(second.entity).toBe(entity)
+    expect(second.list('device_state')).toEqual([{ key: 'Custom:night', value: 'INUSE' }])
+  })
+
+  test('persists the last of several writes when the first is slow (invariant 8)', async (t) => {
+    const first = await start()
+    const level: { batch(...args: any[]): any } = ClassicLevel.prototype
+    const { batch } = level
+    const slow = vi.spyOn(level, 'batch').mockImplementationOnce(function (this: unknown) {
+      const chained = batch.call(this)
+      const write = chained.write.bind(chained)
+      chained.write = (options: unknown) => pass(300).then(() => write(options))
+      return chained
+    })
+    t.onTestFinished(() => slow.mockRestore())
+
+    const writes: Promise<void>[] = []
+    for (const state of ['INUSE', 'BUSY', 'RINGING', 'ONHOLD', 'NOT_INUSE'] as const) {
+      writes.push(first.set('device_state', 'Custom:door', state))
+      await Promise.resolve()
+    }
+    await Promise.all(writes)
+    await first.stop()
+    expect((await start()).get('device_state', 'Custom:door')).toBe('NOT_INUSE')
+  })
+
+  test('refuses a second node, with the remedy', async () => {
+    await start()
+    const second = createNode({ dataDirectory: directory, mdns: false, listen: ['127.0.0.1:0'] })
+    await expect(second.start()).rejects.toMatchObject({
+      code: 'data-directory-in-use',
+      message: expect.stringContaining('another data directory'),
+    })
+    expect(second.status).toBe('stopped')
+  })
+
+  test('is left untouched when it is reported as damaged', async () => {
+    await (await start()).stop()
+    const store = join(directory, 'store')
+    unlinkSync(join(store, 'CURRENT'))
+    const files = readdirSync(store)
+    await expect(start()).rejects.toMatchObject({
+      code: 'store-damaged',
+      message: expect.stringContaining('restore a copy'),
+    })
+    expect(readdirSync(store)).toEqual(files)
+  })
+
+  test('raises an alarm for a changed bit in its log, until the next start', async () => {
+    const first = await start()
+    for (const name of ['a', 'b', 'c']) await first.set('device_state', `Custom:${name}`, 'INUSE')
+    await first.stop()
+    const store = join(directory, 'store')
+    const log = join(
+      store,
+      readdirSync(store).find((file) => file.endsWith('.log'))!,
+    )
+    const bytes = readFileSync(log)
+    bytes[bytes.indexOf('Custom:b')]! ^= 1
+    writeFileSync(log, bytes)
+    const second = await start()
+    expect(second.list('device_state').map(({ key }) => key)).toEqual(['Custom:a'])
+    await second.set('device_state', 'Custom:b', 'INUSE')
+    expect(second.members()[0]!.alarms).toEqual([
+      expect.stringMatching(
+        /store in .* was damaged, and \d+ bytes of its latest changes are lost/,
+      ),
+    ])
+    await second.stop()
+    expect((await start()).members()[0]!.alarms).toEqual([])
+  })
+
+  test('completes queued writes when it is closed', async () => {
+    const storage = await openLevelStorage(join(directory, 'store'), silentLog)
+    const first = storage.write('first', 1)
+    await Promise.resolve()
+    await Promise.all([first, storage.write('second', 2), storage.close()])
+    const again = await openLevelStorage(join(directory, 'store'), silentLog)
+    expect(Object.fromEntries(await again.read())).toEqual({ first: 1, second: 2 })
+    await again.close()
+  })
 })
