@@ -6,12 +6,12 @@ import { spawn, spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
-import { buildLampfield } from './build.ts'
-import { killGroup } from './host.ts'
+import { buildLampfield } from './harness/build.ts'
+import { killGroup } from './harness/host.ts'
 import { git, readOptions, refuse } from './options.ts'
 import { products } from './products.ts'
 import { installCommandsOf } from './products/product.ts'
-import { writeReadme } from './readme.ts'
+import { writeReadme } from './report/readme.ts'
 import {
   dataOf,
   format,
@@ -22,9 +22,9 @@ import {
   RowPrinter,
   tableOf,
   type Result,
-} from './report.ts'
+} from './report/report.ts'
 import type { Job, Report } from './runner.ts'
-import type { Suite } from './suite.ts'
+import type { Suite } from './harness/suite.ts'
 import { suites } from './suites.ts'
 
 const options = readOptions()

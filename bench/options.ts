@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import { products } from './products.ts'
-import type { Question } from './suite.ts'
+import type { Question } from './harness/suite.ts'
 import { suites } from './suites.ts'
 
 const names = Object.keys(suites)

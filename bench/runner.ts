@@ -2,9 +2,9 @@
  * Runs one suite once, in a process of its own, and reports to `main.ts`. So Ctrl-C need not wait
  * for the suite.
  */
-import { prepareNamespaces } from './host.ts'
+import { prepareNamespaces } from './harness/host.ts'
 import { products } from './products.ts'
-import type { Question } from './suite.ts'
+import type { Question } from './harness/suite.ts'
 import { suites } from './suites.ts'
 
 export interface Job {

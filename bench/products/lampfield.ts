@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { DeviceState, Node, NodeOptions } from 'lampfield'
-import type { Built } from '../build.ts'
+import type { Built } from '../harness/build.ts'
 import type { Group, Place, Product, Publish, Seen } from './product.ts'
 
 const silent = { error() {}, warn() {}, info() {}, debug() {} }

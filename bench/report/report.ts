@@ -1,5 +1,5 @@
 /** The figures of a run as tables, as plots and as a page. */
-import type { Question, Suite } from './suite.ts'
+import type { Question, Suite } from '../harness/suite.ts'
 
 /** The samples of a suite. */
 export interface Result {

@@ -4,9 +4,9 @@
  */
 import { setImmediate } from 'node:timers/promises'
 import type { VirtualCluster } from 'lampfield/testing'
-import type { Built } from './build.ts'
-import { group } from './measures.ts'
-import type { Bench, Question, Suite } from './suite.ts'
+import type { Built } from '../harness/build.ts'
+import { group } from '../harness/measures.ts'
+import type { Bench, Question, Suite } from '../harness/suite.ts'
 
 /** One point of a curve. */
 interface Scene {

@@ -1,11 +1,11 @@
 /** How late lamps are while a large import shares a slow WAN link with them. */
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { has } from '../test/support/machine.ts'
-import { Daemon } from './daemon.ts'
+import { has } from '../../test/support/machine.ts'
+import { Daemon } from '../harness/daemon.ts'
 import { withSites } from './lines.ts'
-import { writePhoneBook } from './phone-book.ts'
-import type { Suite } from './suite.ts'
+import { writePhoneBook } from '../harness/phone-book.ts'
+import type { Suite } from '../harness/suite.ts'
 
 const values = 50_000
 const lampIntervalMs = 200

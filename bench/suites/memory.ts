@@ -1,9 +1,9 @@
 /** The memory to plan for: that of the whole daemon, with its store, HTTP server and history. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Daemon } from './daemon.ts'
-import { NamespaceHost } from './host.ts'
-import { phoneBookFamily, writePhoneBook } from './phone-book.ts'
-import type { Suite } from './suite.ts'
+import { Daemon } from '../harness/daemon.ts'
+import { NamespaceHost } from '../harness/host.ts'
+import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
+import type { Suite } from '../harness/suite.ts'
 
 /** V8 returns unused memory to the system when a process has been quiet for at least 8 s. */
 const restMs = 12_000

@@ -3,10 +3,10 @@
  * counts, so duplicates and headers are included.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from './cluster.ts'
-import { NamespaceHost, now } from './host.ts'
-import { changeAll, group } from './measures.ts'
-import type { Bench, Question, Suite } from './suite.ts'
+import { Cluster } from '../harness/cluster.ts'
+import { NamespaceHost, now } from '../harness/host.ts'
+import { changeAll, group } from '../harness/measures.ts'
+import type { Bench, Question, Suite } from '../harness/suite.ts'
 
 /**
  * The same at each size, because the nodes of a process share its compiled code and its wake-ups.

@@ -1,4 +1,4 @@
-import type { Product } from './products/product.ts'
+import type { Product } from '../products/product.ts'
 
 /**
  * The sizes that the user gave. A curve has a point for each value of its own list, and takes the

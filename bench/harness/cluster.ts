@@ -1,7 +1,7 @@
 /** The participants of one product, each on a host of its own. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { NamespaceHost, serverAddress, tls, type Host } from './host.ts'
-import type { Group, Place } from './products/product.ts'
+import type { Group, Place } from '../products/product.ts'
 import type { Answer, Command } from './worker.ts'
 
 /** Participants of one product, with numbers from 0. */

@@ -1,11 +1,11 @@
 /** A head office and a branch behind a WAN link, with the kernel's TCP. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Lan } from '../test/support/lan.ts'
-import { addRouter, Line, type LineOptions } from '../test/support/wan-link.ts'
-import { has } from '../test/support/machine.ts'
-import { Cluster } from './cluster.ts'
-import { NamespaceHost } from './host.ts'
-import type { Bench, Suite } from './suite.ts'
+import { Lan } from '../../test/support/lan.ts'
+import { addRouter, Line, type LineOptions } from '../../test/support/wan-link.ts'
+import { has } from '../../test/support/machine.ts'
+import { Cluster } from '../harness/cluster.ts'
+import { NamespaceHost } from '../harness/host.ts'
+import type { Bench, Suite } from '../harness/suite.ts'
 
 const officeAddress = '10.77.0.1'
 const joinMaxMs = 120_000

@@ -8,8 +8,8 @@ import type { Profiler } from 'node:inspector'
 import { Session } from 'node:inspector/promises'
 import type { Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Place, Publish } from './products/product.ts'
-import { products } from './products.ts'
+import type { Place, Publish } from '../products/product.ts'
+import { products } from '../products.ts'
 
 export type Command =
   | { readonly do: 'serve' | 'join'; readonly product: string; readonly place: Place }

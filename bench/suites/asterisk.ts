@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { has } from '../test/support/machine.ts'
-import { hasAsterisk } from '../test/support/pbx/debian.ts'
-import type { ManagerMessage } from '../test/support/pbx/manager.ts'
-import { plain } from '../test/support/pbx/plain.ts'
-import { startPbxServers, type Kind, type PbxServer } from '../test/support/pbx/server.ts'
-import { programOf } from './build.ts'
-import { cpuMs } from './processes.ts'
-import type { Bench, Suite } from './suite.ts'
+import { has } from '../../test/support/machine.ts'
+import { hasAsterisk } from '../../test/support/pbx/debian.ts'
+import type { ManagerMessage } from '../../test/support/pbx/manager.ts'
+import { plain } from '../../test/support/pbx/plain.ts'
+import { startPbxServers, type Kind, type PbxServer } from '../../test/support/pbx/server.ts'
+import { programOf } from '../harness/build.ts'
+import { cpuMs } from '../harness/processes.ts'
+import type { Bench, Suite } from '../harness/suite.ts'
 
 /** How two Asterisk servers share their states, by the name of the row. */
 const ways: Readonly<Record<string, (number: number) => Kind>> = {

@@ -1,11 +1,11 @@
 /** Lampfield beside other products. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from './cluster.ts'
-import { NamespaceHost } from './host.ts'
-import { group, loss, restMs, singleChanges, storm, warmUp } from './measures.ts'
-import { cpuMs, largestResidentBytes } from './processes.ts'
-import { products } from './products.ts'
-import type { Bench, Suite } from './suite.ts'
+import { Cluster } from '../harness/cluster.ts'
+import { NamespaceHost } from '../harness/host.ts'
+import { group, loss, restMs, singleChanges, storm, warmUp } from '../harness/measures.ts'
+import { cpuMs, largestResidentBytes } from '../harness/processes.ts'
+import { products } from '../products.ts'
+import type { Bench, Suite } from '../harness/suite.ts'
 
 /** So long a burst may take at most, and after so long no further one of its size begins. */
 const burstMs = 10_000

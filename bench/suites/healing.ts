@@ -1,11 +1,11 @@
 /** The keys that differ between real nodes over time, through a partition and its healing. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from './cluster.ts'
-import { LoopbackHost } from './host.ts'
-import { restMs } from './measures.ts'
-import type { Suite } from './suite.ts'
-import { timelineOf, type Moment } from './timeline.ts'
-import type { Sighting } from './worker.ts'
+import { Cluster } from '../harness/cluster.ts'
+import { LoopbackHost } from '../harness/host.ts'
+import { restMs } from '../harness/measures.ts'
+import type { Suite } from '../harness/suite.ts'
+import { timelineOf, type Moment } from '../report/timeline.ts'
+import type { Sighting } from '../harness/worker.ts'
 
 const nodes = 3
 const keysEach = 100

@@ -1,9 +1,9 @@
 /** How long real nodes take to converge while the kernel drops packets and TCP retransmits them. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from './cluster.ts'
-import { NamespaceHost } from './host.ts'
-import { changeAll, group, restMs } from './measures.ts'
-import type { Question, Suite } from './suite.ts'
+import { Cluster } from '../harness/cluster.ts'
+import { NamespaceHost } from '../harness/host.ts'
+import { changeAll, group, restMs } from '../harness/measures.ts'
+import type { Question, Suite } from '../harness/suite.ts'
 
 /** Each node is a process. More of them would measure how the machine shares its cores. */
 const nodesMax = 16

@@ -11,9 +11,9 @@ export const workerFile: string = `${process.cwd()}/bench/node_modules/.cache/wo
 /** What the built file of a checkout exports. */
 export type Built = typeof import('lampfield') &
   typeof import('lampfield/testing') &
-  typeof import('../src/control/server.ts') &
+  typeof import('../../src/control/server.ts') &
   // Releases up to 0.5 lack this file.
-  Partial<typeof import('../src/cli/daemon/heap.ts')>
+  Partial<typeof import('../../src/cli/daemon/heap.ts')>
 
 /**
  * `source` is the directory of a checkout, or a git revision. Returns the built file. The program
@@ -36,7 +36,7 @@ export async function buildLampfield(source: string, name: string): Promise<stri
     build({ ...whole, entryPoints: [`${checkout}/src/cli/main.ts`], splitting: true, outdir }),
     build({
       ...common,
-      entryPoints: ['bench/worker.ts'],
+      entryPoints: ['bench/harness/worker.ts'],
       packages: 'external',
       outfile: workerFile,
     }),

@@ -1,8 +1,8 @@
 /** Where the time of a change goes. */
 import { readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
-import { storm, withNodes } from './measures.ts'
-import type { Suite } from './suite.ts'
+import { storm, withNodes } from '../harness/measures.ts'
+import type { Suite } from '../harness/suite.ts'
 
 /** The parts, by the paths of their sources. The first that matches counts. */
 const parts: Readonly<Record<string, RegExp>> = {

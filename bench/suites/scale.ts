@@ -1,8 +1,8 @@
 /** Real nodes that start together, and what they need afterwards. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from './cluster.ts'
-import { NamespaceHost } from './host.ts'
-import type { Suite } from './suite.ts'
+import { Cluster } from '../harness/cluster.ts'
+import { NamespaceHost } from '../harness/host.ts'
+import type { Suite } from '../harness/suite.ts'
 
 const idleMs = 5000
 

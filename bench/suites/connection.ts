@@ -1,9 +1,9 @@
 /** What a new connection costs. Both ends run in this process, and their start is not measured. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Node } from 'lampfield'
-import type { Built } from './build.ts'
-import { LoopbackHost } from './host.ts'
-import type { Suite } from './suite.ts'
+import type { Built } from '../harness/build.ts'
+import { LoopbackHost } from '../harness/host.ts'
+import type { Suite } from '../harness/suite.ts'
 
 const pairs = 10
 /** Identify, the streams of gossipsub and the last syncs end within this time. */

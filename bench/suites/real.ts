@@ -3,10 +3,10 @@
  * interface, so this needs only Node.js.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from './cluster.ts'
-import { LoopbackHost } from './host.ts'
-import { changeAll, group, restMs, singleChanges } from './measures.ts'
-import type { Question, Suite } from './suite.ts'
+import { Cluster } from '../harness/cluster.ts'
+import { LoopbackHost } from '../harness/host.ts'
+import { changeAll, group, restMs, singleChanges } from '../harness/measures.ts'
+import type { Question, Suite } from '../harness/suite.ts'
 
 /** Each node is a process. More of them would measure how the machine shares its cores. */
 const nodesMax = 16
