@@ -1,7 +1,7 @@
 import { automerge } from './products/automerge.ts'
 import { corosync, corosyncPacked } from './products/corosync.ts'
 import { kamailio } from './products/kamailio.ts'
-import { lampfield, lampfieldProgram } from './products/lampfield.ts'
+import { lampfield, lampfieldDaemon } from './products/lampfield.ts'
 import { libp2pStream } from './products/libp2p-stream.ts'
 import { nats } from './products/nats.ts'
 import type { Product } from './products/product.ts'
@@ -11,7 +11,7 @@ import { yWebsocket } from './products/y-websocket.ts'
 
 export const products: Readonly<Record<string, Product>> = {
   Lampfield: lampfield,
-  'Lampfield as the program': lampfieldProgram,
+  'Lampfield daemon': lampfieldDaemon,
   'bare libp2p stream': libp2pStream,
   corosync,
   'corosync, many changes in a message': corosyncPacked,
@@ -22,3 +22,8 @@ export const products: Readonly<Record<string, Product>> = {
   'y-websocket': yWebsocket,
   'automerge-repo': automerge,
 }
+
+/** Earlier names that `--product` still accepts. */
+export const productAliases: ReadonlyMap<string, string> = new Map([
+  ['Lampfield as the program', 'Lampfield daemon'],
+])

@@ -1,53 +1,66 @@
-/**
- * Runs one suite once, in a process of its own, and reports to `main.ts`. So Ctrl-C need not wait
- * for the suite.
- */
-import { prepareNamespaces } from './harness/host.ts'
+/** The process of a job. It runs the suite, and sends its events to `job.ts`. */
+import { inspect } from 'node:util'
+import { prepareNamespaces } from './harness/namespace-host.ts'
+import { MeasurementError, type Row } from './harness/suite.ts'
+import type { Job, JobEvent, Outcome } from './job.ts'
 import { products } from './products.ts'
-import type { Question } from './harness/suite.ts'
 import { suites } from './suites.ts'
 
-export interface Job {
-  readonly suite: string
-  readonly lampfield: string
-  readonly products: readonly string[]
-  readonly question: Question
+function send(message: JobEvent | Outcome): void {
+  process.send!(message)
 }
 
-export type Report =
-  | {
-      readonly is: 'samples'
-      readonly measure: string
-      readonly row: string
-      readonly samples: readonly number[]
-    }
-  | { readonly is: 'progress'; readonly text: string }
-  | { readonly is: 'plot'; readonly svg: string }
-  | { readonly is: 'left out'; readonly what: string; readonly reason: string }
-  | { readonly is: 'end'; readonly error?: string }
+function leaveOut(what: string, reason: string): void {
+  send({ kind: 'left out', what, reason })
+}
 
-const report = (what: Report): void => void process.send!(what)
+function begin(row: string): Row {
+  send({ kind: 'begin', row })
+  let hasSamples = false
+
+  return {
+    add(measure, ...samples) {
+      hasSamples = true
+      send({ kind: 'samples', row, measure, samples })
+    },
+
+    async attempt(work) {
+      try {
+        await work()
+      } catch (error) {
+        if (!(error instanceof MeasurementError)) throw error
+        leaveOut(hasSamples ? `a part of the row "${row}"` : row, error.message)
+      }
+    },
+  }
+}
 
 async function run(job: Job): Promise<void> {
   const suite = suites[job.suite]!
-  if (suite.network === undefined) prepareNamespaces()
+  if (suite.network === 'namespaces') prepareNamespaces()
+
   await suite.run({
     lampfield: job.lampfield,
-    products: job.products.map((name) => [name, products[name]!]),
-    question: job.question,
-    add: (measure, row, ...samples) => report({ is: 'samples', measure, row, samples }),
-    progress: (text) => report({ is: 'progress', text }),
-    draw: (svg) => report({ is: 'plot', svg }),
-    leaveOut: (what, reason) => report({ is: 'left out', what, reason }),
+    products: new Map(job.products.map((name) => [name, products[name]!])),
+    sizes: job.sizes,
+    begin,
+    leaveOut,
+    draw: (timeline) => send({ kind: 'timeline', timeline }),
+  })
+  send({ kind: 'done' })
+}
+
+function fail(error: unknown): void {
+  send({
+    kind: 'failed',
+    reason: error instanceof MeasurementError ? error.message : inspect(error),
   })
 }
 
-// When a participant fails, all waits for it are rejected. The first one is reported.
-process.on('unhandledRejection', () => {})
+process.once('message', (job: Job) => void run(job).catch(fail))
 process.on('disconnect', () => process.exit())
-process.once('message', (job: Job) => {
-  run(job).then(
-    () => report({ is: 'end' }),
-    (error: Error) => report({ is: 'end', error: error.message }),
-  )
+
+// When a participant fails, all waits for it are rejected. The suite reports the one it awaits.
+process.on('unhandledRejection', (error) => {
+  if (!(error instanceof MeasurementError)) fail(error)
 })

@@ -1,68 +1,73 @@
-/** Builds Lampfield as one file with its libraries, because a process starts faster so. */
+/** Bundles a checkout with its libraries, so that each process starts quickly. */
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, rmSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
-import { build } from 'esbuild'
+import { build, type BuildOptions } from 'esbuild'
 
-const cache = `${process.cwd()}/node_modules/.cache/lampfield-bench`
 /** From here the worker finds the packages of both `bench/package.json` and `package.json`. */
-export const workerFile: string = `${process.cwd()}/bench/node_modules/.cache/worker.mjs`
+export const workerFile: string = resolve('bench/node_modules/.cache/worker.mjs')
 
-/** What the built file of a checkout exports. */
+/** The modules of `src` that the built library exports. Releases up to 0.5 lack the last one. */
+const modules = ['index', 'testing', 'control/server', 'cli/daemon/heap']
+
 export type Built = typeof import('lampfield') &
   typeof import('lampfield/testing') &
   typeof import('../../src/control/server.ts') &
-  // Releases up to 0.5 lack this file.
   Partial<typeof import('../../src/cli/daemon/heap.ts')>
 
-/**
- * `source` is the directory of a checkout, or a git revision. Returns the built file. The program
- * is split as by `npm run build:program`, so that a daemon loads the same code as an installed one.
- */
-export async function buildLampfield(source: string, name: string): Promise<string> {
-  const checkout = existsSync(`${source}/src`) ? source : unpack(source)
-  const banner =
-    "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)"
-  const outfile = `${cache}/${name}.mjs`
-  const common = { bundle: true, platform: 'node', format: 'esm', logLevel: 'warning' } as const
-  const whole = { ...common, external: ['classic-level'], banner: { js: banner } }
-  const contents = ['index', 'testing', 'control/server', 'cli/daemon/heap']
-    .filter((file) => existsSync(`${checkout}/src/${file}.ts`))
-    .map((file) => `export * from './src/${file}.ts'`)
-    .join('\n')
-  const outdir = dirname(programOf(outfile))
-  await Promise.all([
-    build({ ...whole, stdin: { contents, resolveDir: resolve(checkout) }, outfile }),
-    build({ ...whole, entryPoints: [`${checkout}/src/cli/main.ts`], splitting: true, outdir }),
-    build({
-      ...common,
-      entryPoints: ['bench/harness/worker.ts'],
-      packages: 'external',
-      outfile: workerFile,
-    }),
-  ])
-  return outfile
+const forNode: BuildOptions = { bundle: true, platform: 'node', format: 'esm', logLevel: 'warning' }
+const withLibraries: BuildOptions = {
+  ...forNode,
+  external: ['classic-level'],
+  banner: {
+    js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
+  },
 }
 
-/** The program of a built file. It finds `package.json` two directories above itself. */
-export const programOf = (lampfield: string): string =>
-  resolve(`.artifacts/program-${basename(lampfield, '.mjs')}/main.js`)
+export async function buildWorker(): Promise<void> {
+  const entryPoints = ['bench/harness/worker/main.ts']
+  await build({ ...forNode, entryPoints, packages: 'external', outfile: workerFile })
+}
 
-/**
- * The sources of a revision lie below this checkout until the process exits, so they are built with
- * its libraries.
- */
+/** `source` is the directory of a checkout, or a git revision. Returns the path of the library. */
+export async function buildLampfield(source: string, name: string): Promise<string> {
+  const checkout = existsSync(`${source}/src`) ? source : unpack(source)
+  const library = resolve(`node_modules/.cache/lampfield-bench/${name}.mjs`)
+  const contents = modules
+    .filter((module) => existsSync(`${checkout}/src/${module}.ts`))
+    .map((module) => `export * from './src/${module}.ts'`)
+    .join('\n')
+
+  await Promise.all([
+    build({
+      ...withLibraries,
+      stdin: { contents, resolveDir: resolve(checkout) },
+      outfile: library,
+    }),
+    // It is split as by `npm run build:program`, so a daemon loads what an installed one does.
+    build({
+      ...withLibraries,
+      entryPoints: [`${checkout}/src/cli/main.ts`],
+      splitting: true,
+      outdir: dirname(executableOf(library)),
+    }),
+  ])
+  return library
+}
+
+/** The `lampfield` command of a built library. It reads `package.json` two directories up. */
+export function executableOf(library: string): string {
+  return resolve(`.artifacts/program-${basename(library, '.mjs')}/main.js`)
+}
+
+/** The sources lie inside this checkout until the process exits, and so use its libraries. */
 function unpack(revision: string): string {
   const directory = `.artifacts/revision-${process.pid}`
   mkdirSync(directory, { recursive: true })
   process.on('exit', () => rmSync(directory, { recursive: true, force: true }))
-  const input = execFileSync(
-    'git',
-    ['archive', '--end-of-options', revision, 'src', 'tsconfig.json'],
-    {
-      maxBuffer: Number.POSITIVE_INFINITY,
-    },
-  )
-  execFileSync('tar', ['-x', '-C', directory], { input })
+
+  const args = ['archive', '--end-of-options', revision, 'src', 'tsconfig.json']
+  const archive = execFileSync('git', args, { maxBuffer: Infinity })
+  execFileSync('tar', ['-x', '-C', directory], { input: archive })
   return directory
 }

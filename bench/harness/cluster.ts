@@ -1,154 +1,168 @@
-/** The participants of one product, each on a host of its own. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { NamespaceHost, serverAddress, tls, type Host } from './host.ts'
-import type { Group, Place } from '../products/product.ts'
-import type { Answer, Command } from './worker.ts'
+import type { Place } from '../products/product.ts'
+import type { Host, ResultOf } from './host.ts'
+import { NamespaceHost, serverAddress, tls } from './namespace-host.ts'
+import { sum } from './numbers.ts'
+import type { Bench } from './suite.ts'
+import { repeatUntil } from './time.ts'
 
-/** Participants of one product, with numbers from 0. */
-export class Cluster {
+/** libp2p and gossipsub finish the setup of a connection within this time. */
+export const settleMs = 1000
+
+export type Usage = ResultOf<'usage'>
+
+export interface ClusterOptions extends Pick<Place, 'group' | 'mdns'> {
+  /** The default is the library. */
+  readonly product?: string
+}
+
+/**
+ * The participants of one product, each on its own host. Each `until…` method resolves with the
+ * time at which the last host met the condition. By default it waits for all running hosts.
+ */
+export class Cluster implements AsyncDisposable {
+  readonly #lampfield: string
+  readonly #product: string
+  readonly #options: ClusterOptions
   readonly #server: Host | undefined
-  readonly #group: Group | undefined
 
-  /** `lampfield` is a file that `buildLampfield` returned. */
   constructor(
-    readonly product: string,
-    readonly lampfield: string,
+    bench: Bench,
     readonly hosts: readonly Host[],
-    { hasServer = false, group }: { readonly hasServer?: boolean; readonly group?: Group } = {},
+    { product = 'Lampfield', ...options }: ClusterOptions = {},
   ) {
-    if (hasServer) this.#server = new NamespaceHost(serverAddress)
-    this.#group = group
+    this.#lampfield = bench.lampfield
+    this.#product = product
+    this.#options = options
+
+    const hasServer = bench.products.get(product)?.serve !== undefined
+    this.#server = hasServer ? new NamespaceHost(serverAddress) : undefined
   }
 
-  /** Starts the participants with these numbers, or all, and waits until all see each other. */
-  async start(numbers: readonly number[] = [...this.hosts.keys()]): Promise<void> {
+  get first(): Host {
+    return this.hosts[0]!
+  }
+
+  get last(): Host {
+    return this.hosts.at(-1)!
+  }
+
+  get running(): Host[] {
+    return this.hosts.filter(({ isRunning }) => isRunning)
+  }
+
+  othersThan(host: Host): Host[] {
+    return this.running.filter((other) => other !== host)
+  }
+
+  /** Starts participants, and lets them settle. Returns the time at which all saw each other. */
+  async start(hosts = this.hosts): Promise<number> {
     if (this.#server?.isRunning === false) {
-      await this.#server.start()
-      await this.#server.tell({
-        do: 'serve',
-        product: this.product,
-        place: this.#place(this.#server, -1),
-      })
+      this.#server.start()
+      await this.#server.call('serve', this.#product, this.#placeOf(this.#server))
     }
-    await Promise.all(numbers.map((number) => this.join(number)))
-    await this.meet()
+
+    await Promise.all(hosts.map((host) => this.join(host)))
+    const metAt = await this.meet()
+    await sleep(settleMs)
+    return metAt
   }
 
-  /**
-   * Starts one participant. Returns the time at which it began to join, after its program was
-   * loaded.
-   */
-  async join(number: number): Promise<number> {
-    const host = this.hosts[number]!
-    await host.start()
-    return (
-      await host.tell({ do: 'join', product: this.product, place: this.#place(host, number) })
-    ).at
+  /** Starts one participant. Returns the time at which its worker began to load the product. */
+  join(host: Host): Promise<number> {
+    host.start()
+    return host.call('join', this.#product, this.#placeOf(host))
   }
 
-  /**
-   * Waits until each running participant sees each other one. Some products lose what is published
-   * before all are connected, so it is repeated.
-   */
-  async meet(): Promise<void> {
-    const numbers = [...this.hosts.keys()].filter((number) => this.hosts[number]!.isRunning)
-    let haveMet = false
-    const meeting = Promise.all(
-      numbers.map((other) =>
-        this.expect(
-          `Node/${other}`,
-          'INUSE',
-          numbers.filter((number) => number !== other),
-        ),
-      ),
+  /** Each participant publishes its presence until all others see it. Returns that time. */
+  async meet(): Promise<number> {
+    const met = latest(this.running, (host) => this.untilSeesOthers(host))
+
+    // Some products lose what is published before all are connected.
+    await repeatUntil(met, () =>
+      latest(this.running, (host) => host.call('set', this.#presenceKeyOf(host), 'INUSE')),
     )
-    const met = meeting.then(() => (haveMet = true))
-    for (let pauseMs = 500; !haveMet; pauseMs *= 2) {
-      for (const number of numbers) {
-        await this.hosts[number]!.tell({ do: 'set', key: `Node/${number}`, value: 'INUSE' })
-      }
-      await Promise.race([met, sleep(pauseMs)])
-    }
+    return met
   }
 
-  /** Resolves with the time at which the last of these participants sees the value. */
-  expect(key: string, value: string | undefined, numbers: readonly number[]): Promise<number> {
-    return this.#last({ do: 'expect', key, value }, numbers)
-  }
-
-  /**
-   * Resolves with the time at which the last of these participants has seen so many keys of storms.
-   */
-  count(keys: number, numbers?: readonly number[]): Promise<number> {
-    return this.#last({ do: 'count', keys }, numbers)
-  }
-
-  /**
-   * Each of these participants gives its own keys the value of this round. Resolves with the time
-   * at which the first one began.
-   */
-  async fill(
-    round: number,
-    keys: number,
-    numbers: readonly number[] = [...this.hosts.keys()],
-  ): Promise<number> {
-    const answers = await Promise.all(
-      numbers.map((number) =>
-        this.hosts[number]!.tell({ do: 'fill', round, keys, first: number * keys }),
-      ),
-    )
-    return Math.min(...answers.map(({ at }) => at))
-  }
-
-  /**
-   * Resolves with the time at which the last of these participants shows the value of this round
-   * for exactly so many keys.
-   */
-  agree(round: number, keys: number, numbers?: readonly number[]): Promise<number> {
-    return this.#last({ do: 'agree', round, keys }, numbers)
-  }
-
-  /** Of each running participant. */
-  usages(): Promise<Required<Answer>[]> {
-    const running = this.hosts.filter(({ isRunning }) => isRunning)
-    return Promise.all(
-      running.map((host) => host.tell({ do: 'usage' }) as Promise<Required<Answer>>),
+  untilSeesOthers(host: Host): Promise<number> {
+    return latest(this.othersThan(host), (other) =>
+      host.call('untilValue', this.#presenceKeyOf(other), 'INUSE'),
     )
   }
 
-  /** The sum over all running participants. */
-  async total(what: 'suspicions' | 'losses' | 'accepted' | 'connections'): Promise<number> {
-    return (await this.usages()).reduce((sum, each) => sum + each[what], 0)
+  /** Waits until the observers have dropped the states of a host. */
+  untilDropped(host: Host, observers = this.othersThan(host)): Promise<number> {
+    return this.untilValue(this.#presenceKeyOf(host), undefined, observers)
   }
 
-  async stop(): Promise<void> {
-    for (const host of [...this.hosts, this.#server]) await host?.remove()
+  /** Waits until an isolated host and the others have dropped each other's states. */
+  async untilSplit(isolated: Host): Promise<number> {
+    const droppedAt = await this.untilDropped(isolated)
+    const aloneAt = await latest(this.othersThan(isolated), (other) =>
+      this.untilDropped(other, [isolated]),
+    )
+    return Math.max(droppedAt, aloneAt)
   }
 
-  async #last(
-    command: Command,
-    numbers: readonly number[] = [...this.hosts.keys()],
-  ): Promise<number> {
-    const answers = await Promise.all(numbers.map((number) => this.hosts[number]!.tell(command)))
-    return Math.max(...answers.map(({ at }) => at))
+  untilValue(key: string, value: string | undefined, hosts = this.running): Promise<number> {
+    return latest(hosts, (host) => host.call('untilValue', key, value))
   }
 
-  #place(host: Host, number: number): Place {
-    const { address, directory } = host
-    const [addresses, ports] = [
-      this.hosts.map((each) => each.address),
-      this.hosts.map((each) => each.port),
-    ]
+  /** `keys` is the total of all bursts so far. */
+  untilBurst(keys: number, hosts = this.running): Promise<number> {
+    return latest(hosts, (host) => host.call('untilBurst', keys))
+  }
+
+  /** Waits until exactly this many keys have the value of the round. */
+  untilRound(round: number, keys: number, hosts = this.running): Promise<number> {
+    return latest(hosts, (host) => host.call('untilRound', round, keys))
+  }
+
+  /** Each host gives its own keys the value of the round. Returns when the first one began. */
+  async writeRound(round: number, keys: number, hosts = this.running): Promise<number> {
+    const writes = hosts.map((host) =>
+      host.call('writeRound', round, { first: this.hosts.indexOf(host) * keys, keys }),
+    )
+    return Math.min(...(await Promise.all(writes)))
+  }
+
+  usages(): Promise<Usage[]> {
+    return Promise.all(this.running.map((host) => host.call('usage')))
+  }
+
+  async total(counter: keyof Usage): Promise<number> {
+    const usages = await this.usages()
+    return sum(usages.map((usage) => usage[counter]))
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const host of this.hosts) await host.remove()
+    await this.#server?.remove()
+  }
+
+  #presenceKeyOf(host: Host): string {
+    return `Node/${this.hosts.indexOf(host)}`
+  }
+
+  #placeOf(host: Host): Place {
     return {
-      number,
-      address,
-      addresses,
-      ports,
+      ...this.#options,
+      number: this.hosts.indexOf(host),
+      address: host.address,
+      directory: host.directory,
+      addresses: this.hosts.map(({ address }) => address),
+      ports: this.hosts.map(({ port }) => port),
       server: serverAddress,
-      directory,
       tls,
-      lampfield: this.lampfield,
-      group: this.#group,
+      lampfield: this.#lampfield,
     }
   }
+}
+
+async function latest(
+  hosts: readonly Host[],
+  timeOf: (host: Host) => Promise<number>,
+): Promise<number> {
+  return Math.max(...(await Promise.all(hosts.map(timeOf))))
 }

@@ -1,16 +1,17 @@
 /** The built `lampfield start` on a host, driven as an administrator does: by commands and HTTP. */
 import { execFile, type ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { request, type IncomingMessage } from 'node:http'
 import { json } from 'node:stream/consumers'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { promisify } from 'node:util'
-import { programOf } from './build.ts'
-import { killGroup, type NamespaceHost } from './host.ts'
-import { residentBytesOf } from './processes.ts'
+import { executableOf } from './build.ts'
+import type { NamespaceHost } from './namespace-host.ts'
+import { cpuMsOf, killGroup, memoryOf, type Memory } from './processes.ts'
+import { MeasurementError, type Bench } from './suite.ts'
+import { poll } from './time.ts'
 
-const waitMaxMs = 120_000
+const timeoutMs = 120_000
 
 /** Node.js loads this before the daemon. It answers each message with the size of the heap. */
 const heapProbe = `process.on('message', () => {
@@ -18,70 +19,77 @@ const heapProbe = `process.on('message', () => {
   process.send(process.memoryUsage().heapUsed)
 })`
 
-export class Daemon {
-  readonly #program: string
+export class Daemon implements AsyncDisposable {
+  readonly #executable: string
+  readonly #socketPath: string
   readonly #env: NodeJS.ProcessEnv
   readonly #process: ChildProcess
 
-  /** Starts a daemon on each host, and waits until all have joined the first one. */
-  static async startAll(lampfield: string, hosts: readonly NamespaceHost[]): Promise<Daemon[]> {
-    const daemons: Daemon[] = []
-    for (const host of hosts) {
-      const daemon = new Daemon(lampfield, host, daemons[0]?.host)
-      daemons.push(daemon)
+  /** Resolves when the daemon responds, and has joined its peer if it has one. */
+  static async start(bench: Bench, host: NamespaceHost, peer?: Daemon): Promise<Daemon> {
+    const daemon = new Daemon(bench, host, peer)
+    const members = peer === undefined ? 1 : 2
 
-      await daemon.#until('joined', async () => {
-        const stats = await daemon.#get<{ members_alive: number }>('stats').catch(() => undefined)
-        return stats?.members_alive === daemons.length
-      })
-    }
-    return daemons
+    await daemon.#until('the start of a daemon', async () => {
+      if (!existsSync(daemon.#socketPath)) return false
+      const stats = await daemon.#get<{ members_alive: number }>('stats')
+      return stats.members_alive === members
+    })
+    return daemon
   }
 
   private constructor(
-    lampfield: string,
+    bench: Bench,
     readonly host: NamespaceHost,
-    peer?: NamespaceHost,
+    peer?: Daemon,
   ) {
     const { directory, address } = host
+    this.#executable = executableOf(bench.lampfield)
+    this.#socketPath = `${directory}/control.sock`
+    this.#env = { PATH: process.env['PATH'], LAMPFIELD_DATA_DIR: directory }
+
+    const configuration = `${directory}/lampfield.conf`
     const settings = ['[general]', `name = ${address}`, 'key_file = key', 'log_level = error']
-    if (peer !== undefined) settings.push(`peer = ${peer.address}`)
-    writeFileSync(`${directory}/lampfield.conf`, `${settings.join('\n')}\n`)
+    if (peer !== undefined) settings.push(`peer = ${peer.host.address}`)
+    writeFileSync(configuration, `${settings.join('\n')}\n`)
     writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
 
-    this.#program = programOf(lampfield)
-    this.#env = { PATH: process.env['PATH'], LAMPFIELD_DATA_DIR: directory }
-    const probe = `data:text/javascript,${encodeURIComponent(heapProbe)}`
-    this.#process = host.spawnProgram(
-      [this.#program, 'start', '--config', `${directory}/lampfield.conf`],
-      { ...this.#env, NODE_OPTIONS: `--expose-gc --import=${probe}` },
-    )
+    const probe = ['--expose-gc', `--import=data:text/javascript,${encodeURIComponent(heapProbe)}`]
+    const command = [this.#executable, 'start', '--config', configuration]
+    this.#process = host.spawnNode([...probe, ...command], this.#env)
   }
 
   /** Runs a command of `lampfield`. */
   async run(...args: readonly string[]): Promise<void> {
-    await promisify(execFile)(this.#program, args, { env: this.#env })
+    const options = { env: this.#env, maxBuffer: Infinity }
+    await promisify(execFile)(process.execPath, [this.#executable, ...args], options)
   }
 
   /** `path` follows `/api/v1/`. Rejects unless the status is a success. */
   async request(method: 'GET' | 'PUT', path: string): Promise<IncomingMessage> {
-    const socketPath = `${this.host.directory}/control.sock`
-    const sent = request({ socketPath, method, path: `/api/v1/${path}`, agent: false }).end()
-    const [response] = (await once(sent, 'response')) as [IncomingMessage]
+    const options = { socketPath: this.#socketPath, method, path: `/api/v1/${path}`, agent: false }
+    const [response] = (await once(request(options).end(), 'response')) as [IncomingMessage]
     if (response.statusCode! < 300) return response
-    throw new Error(`${method} ${path} was answered with ${response.resume().statusCode}`)
+
+    response.resume()
+    throw new MeasurementError(`${method} ${path} returned the status ${response.statusCode}`)
   }
 
-  /** Waits until the daemon shows exactly so many shared values. */
+  /** Waits until the daemon has exactly this many shared values. */
   untilValues(count: number): Promise<void> {
-    return this.#until(`shown ${count} shared values`, async () => {
+    return this.#until(`the wait for ${count} shared values`, async () => {
       const channels = await this.#get<{ channel: string; keys: number }[]>('channels')
-      return (channels.find(({ channel }) => channel === 'shared_db')?.keys ?? 0) === count
+      const database = channels.find(({ channel }) => channel === 'shared_db')
+      return (database?.keys ?? 0) === count
     })
   }
 
-  residentBytes(): number {
-    return residentBytesOf(this.#process.pid!)
+  cpuMs(): number {
+    return cpuMsOf(this.#process.pid!)
+  }
+
+  memory(): Memory {
+    return memoryOf(this.#process.pid!)
   }
 
   /** Collects the garbage first. */
@@ -91,22 +99,20 @@ export class Daemon {
     return bytes
   }
 
-  kill(): void {
+  async [Symbol.asyncDispose](): Promise<void> {
     killGroup(this.#process)
+    await this.host.remove()
   }
 
-  async #get<Answer>(path: string): Promise<Answer> {
-    return (await json(await this.request('GET', path))) as Answer
+  async #get<Body>(path: string): Promise<Body> {
+    return (await json(await this.request('GET', path))) as Body
   }
 
-  async #until(goal: string, isReached: () => Promise<boolean>): Promise<void> {
-    const endMs = performance.now() + waitMaxMs
-    while (!(await isReached())) {
-      if (this.#process.exitCode !== null) throw new Error(`a daemon exited before it had ${goal}`)
-      if (performance.now() > endMs) {
-        throw new Error(`a daemon had not ${goal} after ${waitMaxMs / 1000} s`)
-      }
-      await sleep(200)
-    }
+  #until(what: string, isDone: () => Promise<boolean>): Promise<void> {
+    return poll(timeoutMs, what, () => {
+      const { exitCode } = this.#process
+      if (exitCode !== null) throw new MeasurementError(`a daemon exited with ${exitCode}`)
+      return isDone()
+    })
   }
 }

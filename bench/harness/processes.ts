@@ -1,47 +1,74 @@
-/** What the kernel knows of the processes in the namespace of a suite. */
+/** The processes of a suite, as the kernel reports them in the suite's PID namespace. */
+import type { ChildProcess } from 'node:child_process'
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { basename } from 'node:path'
+import { sum } from './numbers.ts'
 
-/** Reads from each process but this one. */
-function ofOthers(read: (pid: number) => number[]): number[] {
-  const pids = readdirSync('/proc').map(Number).filter(Number.isInteger)
-  return pids.flatMap((pid) => {
-    try {
-      return pid === process.pid ? [] : read(pid)
-    } catch {
-      return [] // It has just ended.
-    }
-  })
+export function hasCode(error: unknown, ...codes: readonly string[]): boolean {
+  return codes.includes((error as NodeJS.ErrnoException).code ?? '')
 }
 
-/** The processor time of all other threads in milliseconds. With a name, of this program only. */
-export function cpuMs(program?: string): number {
-  const timesNs = ofOthers((pid) => {
-    if (program !== undefined && readFileSync(`/proc/${pid}/comm`, 'latin1').trim() !== program) {
-      return []
-    }
-    return readdirSync(`/proc/${pid}/task`).map((task) =>
-      Number(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'latin1').split(' ')[0]),
-    )
-  })
-  return timesNs.reduce((sum, ns) => sum + ns / 1e6, 0)
+/** Kills a detached process and all that it has started. */
+export function killGroup({ pid }: ChildProcess): void {
+  unlessExited(() => process.kill(-pid!, 'SIGKILL'))
 }
 
-export function residentBytesOf(pid: number): number {
+/** The processor time of all threads of a process. */
+export function cpuMsOf(pid: number): number {
+  const timesNs = readdirSync(`/proc/${pid}/task`).flatMap((task) =>
+    unlessExited(() =>
+      Number.parseInt(readFileSync(`/proc/${pid}/task/${task}/schedstat`, 'latin1')),
+    ),
+  )
+  return sum(timesNs) / 1e6
+}
+
+/** The processor time of all other processes, or of those that run one executable. */
+export function cpuMs(executable?: string): number {
+  const chosen = otherProcesses().filter(
+    ({ name }) => executable === undefined || name === executable,
+  )
+  return sum(chosen.flatMap(({ pid }) => unlessExited(() => cpuMsOf(pid))))
+}
+
+export interface Memory {
+  readonly residentBytes: number
+  readonly peakBytes: number
+}
+
+export function memoryOf(pid: number): Memory {
   const status = readFileSync(`/proc/${pid}/status`, 'latin1')
-  return 1024 * Number(/^VmRSS:\s*(\d+)/m.exec(status)![1])
+  const bytesOf = (field: RegExp): number => 1024 * Number(field.exec(status)?.[1] ?? 0)
+  return { residentBytes: bytesOf(/^VmRSS:\s*(\d+)/m), peakBytes: bytesOf(/^VmHWM:\s*(\d+)/m) }
 }
 
 /**
- * The resident memory of the largest process of the running product. The workers count only if the
- * product has no programs of its own, because they are otherwise just its clients.
+ * The resident memory of the largest process of the running product. If the product has daemons,
+ * the workers are only their clients, and are ignored.
  */
 export function largestResidentBytes(): number {
-  const sizesOf = (isWanted: (program: string) => boolean): number[] =>
-    ofOthers((pid) => (isWanted(readlinkSync(`/proc/${pid}/exe`)) ? [residentBytesOf(pid)] : []))
-  const isWorker = (program: string): boolean => program === process.execPath
-
   // tsx runs esbuild to compile the bench.
-  const programs = sizesOf((program) => !isWorker(program) && basename(program) !== 'esbuild')
-  return Math.max(...(programs.length > 0 ? programs : sizesOf(isWorker)))
+  const all = otherProcesses().filter(({ name }) => name !== 'esbuild')
+  const daemons = all.filter(({ name }) => name !== basename(process.execPath))
+  const chosen = daemons.length > 0 ? daemons : all
+  return Math.max(...chosen.flatMap(({ pid }) => unlessExited(() => memoryOf(pid).residentBytes)))
+}
+
+function otherProcesses(): { pid: number; name: string }[] {
+  return readdirSync('/proc')
+    .map(Number)
+    .filter((pid) => Number.isInteger(pid) && pid !== process.pid)
+    .flatMap((pid) =>
+      unlessExited(() => ({ pid, name: basename(readlinkSync(`/proc/${pid}/exe`)) })),
+    )
+}
+
+/** The list has the result, or is empty if the process has exited meanwhile. */
+function unlessExited<Result>(action: () => Result): Result[] {
+  try {
+    return [action()]
+  } catch (error) {
+    if (hasCode(error, 'ENOENT', 'ESRCH')) return []
+    throw error
+  }
 }

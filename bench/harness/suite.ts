@@ -1,51 +1,91 @@
+/** What a suite is, and what it can report. */
 import type { Product } from '../products/product.ts'
 
-/**
- * The sizes that the user gave. A curve has a point for each value of its own list, and takes the
- * first value of the others.
- */
-export interface Question {
+/** The sizes that the user gave. A curve varies one list, and takes the first value of the others. */
+export interface Sizes {
   readonly nodes?: readonly number[]
-  /** That each node changes. */
+  /** The number of keys that each node changes. */
   readonly keys?: number
   readonly lossPercent?: readonly number[]
   readonly partitionSeconds?: readonly number[]
   readonly seed: number
   readonly heartbeatMs: number
-  /** The user chose no suite, so the run leaves out points that take minutes. */
+  /** The user chose no suite, so the run takes fewer samples and omits its slowest points. */
   readonly isQuick: boolean
 }
 
-/** What a suite needs, and where its samples go. */
+export type Network = 'simulated' | 'loopback' | 'namespaces'
+
+export interface Suite {
+  readonly title: string | ((sizes: Sizes) => string)
+  readonly network: Network
+  /** The commands that it needs, beside those for namespaces. */
+  readonly needs?: readonly string[]
+  /** The names of the products that it compares. */
+  readonly products?: readonly string[]
+  /** Columns of text, which a reader needs to compare the rows. */
+  readonly notes?: Readonly<Record<string, (row: string) => string>>
+  /** Makes the rows the points of a curve. The name of each row then begins with its number. */
+  readonly axis?: Axis
+  /** Only a suite that takes its sizes from the user has a plan. Its rows are printed one by one. */
+  plan?(sizes: Sizes): Plan
+  run(bench: Bench): Promise<void>
+}
+
+export interface Plan {
+  readonly rows: readonly string[]
+  readonly nodesMax: number
+}
+
+export interface Axis {
+  readonly label: string
+  readonly scale: 'linear' | 'log'
+}
+
+/** One run of a suite. */
 export interface Bench {
-  /** The built entry file of Lampfield. */
+  /** The path of the built library. */
   readonly lampfield: string
-  /** With which it is compared. */
-  readonly products: readonly (readonly [name: string, product: Product])[]
-  readonly question: Question
-  /** Measures have their unit in brackets. */
-  add(measure: string, row: string, ...samples: readonly number[]): void
-  /**
-   * Says what begins now. A suite that lists its `rows` calls it once before each, with its name.
-   */
-  progress(text: string): void
-  /** Replaces the usual plot of the samples with this SVG. */
-  draw(svg: string): void
-  /** A product or a row that cannot be measured. */
+  /** Those of the suite's products that are chosen and installed, by name. */
+  readonly products: ReadonlyMap<string, Product>
+  readonly sizes: Sizes
+  /** Reports that the work on a row of the table begins. */
+  begin(row: string): Row
+  /** Plots this timeline instead of the rows. */
+  draw(timeline: Timeline): void
   leaveOut(what: string, reason: string): void
 }
 
-export interface Suite {
-  readonly title: string | ((question: Question) => string)
-  /** Default: real nodes in network namespaces. The other two need only Node.js. */
-  readonly network?: 'simulated' | 'loopback'
-  /** Commands that it needs beside those for namespaces. */
-  readonly needs?: readonly string[]
-  /** If they are known in advance, each is a step of the run, and is printed when it is ready. */
-  rows?(question: Question): readonly string[]
-  /** Columns of text: what a reader must know to compare the rows. */
-  readonly about?: Readonly<Record<string, (row: string) => string>>
-  /** Its rows are points on a curve. */
-  readonly isCurve?: boolean
-  run(bench: Bench): Promise<void>
+export interface Row {
+  /** A measure is a column of the table. Its name ends with its unit in brackets. */
+  add(measure: string, ...samples: readonly number[]): void
+  /** Runs the work. A `MeasurementError` is reported below the table, and the suite goes on. */
+  attempt(work: () => Promise<void>): Promise<void>
+}
+
+/** The keys that differ between nodes around a network partition. Times are in milliseconds. */
+export interface Timeline {
+  readonly title: string
+  readonly moments: readonly Moment[]
+  readonly partitionedAt: number
+  readonly healedAt: number
+  readonly convergedAt: number
+}
+
+export interface Moment {
+  readonly at: number
+  readonly keys: number
+}
+
+/** The measured product failed or timed out. Any other error is a bug of the bench. */
+export class MeasurementError extends Error {}
+
+/** For names of rows and titles: `counted(20000, 'key')` is "20,000 keys". */
+export function counted(count: number, noun: string): string {
+  return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
+}
+
+/** The plan of a curve with a point for each size of the cluster. */
+export function planOfClusters(counts: readonly number[]): Plan {
+  return { rows: counts.map((count) => counted(count, 'node')), nodesMax: Math.max(...counts) }
 }

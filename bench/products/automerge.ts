@@ -13,16 +13,16 @@ interface Change {
 /** One document, through a repository that all others synchronise with. */
 export const automerge: Product = {
   encryption: 'TLS',
-  keeper: 'every node',
+  storedBy: 'every node',
   packages: ['@automerge/automerge-repo', '@automerge/automerge-repo-network-websocket'],
-  takesBursts: true,
-  reportsDeath: false,
+  supportsBursts: true,
+  reportsFailure: false,
+
   async serve({ address, tls }) {
-    const [{ Repo }, { WebSocketServerAdapter }, { WebSocketServer }] = await Promise.all([
-      import('@automerge/automerge-repo'),
-      import('@automerge/automerge-repo-network-websocket'),
-      import('ws'),
-    ])
+    const { Repo } = await import('@automerge/automerge-repo')
+    const { WebSocketServerAdapter } = await import('@automerge/automerge-repo-network-websocket')
+    const { WebSocketServer } = await import('ws')
+
     const server = createServer({ cert: readFileSync(tls.certificate), key: readFileSync(tls.key) })
     const adapter = new WebSocketServerAdapter(new WebSocketServer({ server }) as never)
     const repository = new Repo({
@@ -31,27 +31,30 @@ export const automerge: Product = {
       sharePolicy: async () => false,
     })
     const { url } = repository.create({})
+
     // A participant asks for the address of the document first.
     server.on('request', (_, response) => response.end(url))
     await new Promise<void>((resolve) => void server.listen(port, address, resolve))
   },
-  async join({ server, number }, seen) {
-    const [{ Repo }, { WebSocketClientAdapter }] = await Promise.all([
-      import('@automerge/automerge-repo'),
-      import('@automerge/automerge-repo-network-websocket'),
-    ])
+
+  async join({ server, number }, onValue) {
+    const { Repo } = await import('@automerge/automerge-repo')
+    const { WebSocketClientAdapter } = await import('@automerge/automerge-repo-network-websocket')
+
     const url = await (await fetch(`https://${server}:${port}`)).text()
     const repository = new Repo({
       peerId: `node${number}` as never,
       network: [new WebSocketClientAdapter(`wss://${server}:${port}`)],
     })
     const handle = await repository.find(url as never)
+
     const states = (): States => handle.doc() as States
-    const show = (key: string): void => seen(key, states()[key])
+    const show = (key: string): void => onValue(key, states()[key])
     handle.on('change', ({ patches }: Change) =>
       new Set(patches.map(({ path }) => String(path[0]))).forEach(show),
     )
     Object.keys(states()).forEach(show)
+
     return (key, value) =>
       handle.change((document: unknown) => {
         const draft = document as States

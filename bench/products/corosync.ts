@@ -5,44 +5,45 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Product } from './product.ts'
 
-const program = '/usr/sbin/corosync'
+const executable = '/usr/sbin/corosync'
 
 /**
- * A closed process group (CPG), through a small program in C beside the worker. CPG keeps nothing:
+ * A closed process group (CPG), through a small program in C beside the worker. CPG stores nothing:
  * as in Asterisk's res_corosync, every member would repeat its states when another one joins.
  */
 const corosyncWith = (messages: 'single' | 'packed'): Product => ({
   encryption: 'AES-256, SHA-256',
-  keeper: 'none',
+  storedBy: 'none',
   files: {
-    [program]: 'corosync',
+    [executable]: 'corosync',
     '/usr/include/corosync/cpg.h': 'libcpg-dev',
     '/usr/bin/gcc': 'gcc',
   },
-  takesBursts: true,
-  reportsDeath: messages === 'single',
-  async join({ addresses, directory }, seen) {
-    const [key, configuration, client] = [
-      join(directory, 'key'),
-      join(directory, 'corosync.conf'),
-      join(directory, 'cpg-client'),
-    ]
+  supportsBursts: true,
+  reportsFailure: messages === 'single',
+
+  async join({ addresses, directory }, onValue) {
+    const key = join(directory, 'key')
+    const configuration = join(directory, 'corosync.conf')
     writeFileSync(key, Buffer.alloc(128, 'bench'))
     writeFileSync(configuration, configure(addresses, key))
-    // Where the daemon keeps its lock file, its shared memory and its state. The worker has mounts
-    // of its own.
+
+    // Each daemon needs its own lock file, shared memory and state. The mounts are the worker's.
     for (const place of ['/run', '/dev/shm', '/var/lib/corosync']) {
       execFileSync('mount', ['-t', 'tmpfs', 'none', place])
     }
-    spawn(program, ['-f', '-c', configuration], { stdio: 'ignore' })
+    spawn(executable, ['-f', '-c', configuration], { stdio: 'ignore' })
+
+    const client = join(directory, 'cpg-client')
     execFileSync('gcc', ['-O2', '-o', client, 'bench/products/cpg-client.c', '-lcpg'])
     const { stdin, stdout } = spawn(client, [messages], { stdio: ['pipe', 'pipe', 'inherit'] })
     const lines = createInterface({ input: stdout })
     lines.on('line', (line) => {
       const [key = '', value] = line.split(' ')
-      seen(key, value)
+      onValue(key, value)
     })
     await once(lines, 'line')
+
     return (key, value) => void stdin.write(`${key} ${value}\n`)
   },
 })

@@ -4,9 +4,11 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import { runDaemon, type Place, type Product } from './product.ts'
 
-const program = '/usr/sbin/kamailio'
+const executable = '/usr/sbin/kamailio'
 const modules = '/usr/lib/x86_64-linux-gnu/kamailio/modules'
-const [port, tlsPort, eventPort] = [5060, 5061, 5070]
+const port = 5060
+const tlsPort = 5061
+const eventPort = 5070
 
 /**
  * A hash table that DMQ replicates. The routing script passes each message of the others to the
@@ -14,36 +16,31 @@ const [port, tlsPort, eventPort] = [5060, 5061, 5070]
  */
 export const kamailio: Product = {
   encryption: 'TLS',
-  keeper: 'every node',
-  files: { [program]: 'kamailio', [`${modules}/tls.so`]: 'kamailio-tls-modules' },
-  takesBursts: true,
-  reportsDeath: false,
-  async join(place, seen) {
+  storedBy: 'every node',
+  files: { [executable]: 'kamailio', [`${modules}/tls.so`]: 'kamailio-tls-modules' },
+  supportsBursts: true,
+  reportsFailure: false,
+
+  async join(place, onValue) {
     const { address, directory, number } = place
     const events = createSocket('udp4', (message) => {
-      const { cname, strval } = JSON.parse(
-        message.toString().replace(/^[^]*?\r\n\r\n/, '') || '{}',
-      ) as { cname?: string; strval?: string }
-      if (cname !== undefined) seen(cname, strval)
+      const body = message.toString().replace(/^[^]*?\r\n\r\n/, '') || '{}'
+      const { cname, strval } = JSON.parse(body) as { cname?: string; strval?: string }
+      if (cname !== undefined) onValue(cname, strval)
     })
     await new Promise<void>((resolve) => events.bind(eventPort, address, resolve))
+
     const configuration = join(directory, 'kamailio.cfg')
     writeFileSync(configuration, configure(place))
-    await runDaemon(place, port, program, [
-      '-DD',
-      '-E',
-      '-f',
-      configuration,
-      '-w',
-      directory,
-      '-Y',
-      directory,
-    ])
+    const args = `-DD -E -f ${configuration} -w ${directory} -Y ${directory}`
+    await runDaemon(place, port, executable, args.split(' '))
+
     const socket = connect({ port, host: address, noDelay: true }).resume()
     let count = 0
     return (key, value) => {
       count += 1
-      seen(key, value)
+      onValue(key, value)
+
       const lines = [
         `PUBLISH sip:state@${address} SIP/2.0`,
         `Via: SIP/2.0/TCP ${address};branch=z9hG4bK${number}-${count}`,

@@ -1,127 +1,140 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { DeviceState, Node, NodeOptions } from 'lampfield'
 import type { Built } from '../harness/build.ts'
-import type { Group, Place, Product, Publish, Seen } from './product.ts'
+import type { Group, OnValue, Place, Product, Publish } from './product.ts'
 
-const silent = { error() {}, warn() {}, info() {}, debug() {} }
+/** A node that has opened no connection for this time has stopped dialling. */
+const diallingPauseMs = 2000
+
+export const lampfield: Product = {
+  encryption: 'cluster key, noise',
+  storedBy: 'every node',
+  supportsBursts: true,
+  reportsFailure: true,
+
+  async join(place, onValue) {
+    const built = (await import(place.lampfield)) as Built
+    if (place.group !== undefined) return joinGroup(built, place, place.group, onValue)
+
+    const node = await startNode(built, place.number, networkOf(place), onValue)
+    return (key, value) => publish(node, key, value)
+  },
+}
 
 /**
- * The program adds a data directory, its HTTP server with the history of all changes and the
- * metrics, and its setting of the garbage collector.
+ * The parts of the daemon that a change passes, inside the worker: the data directory, the HTTP
+ * server with its history and metrics, and the settings of the garbage collector.
  */
-const lampfieldAs = (form: 'library' | 'program'): Product => ({
-  encryption: 'cluster key, noise',
-  keeper: 'every node',
-  takesBursts: true,
-  reportsDeath: form === 'library',
-  async join(place, seen) {
-    const { number, addresses, ports, directory, group } = place
+export const lampfieldDaemon: Product = {
+  ...lampfield,
+  reportsFailure: false,
+
+  async join(place, onValue) {
     const built = (await import(place.lampfield)) as Built
-    if (group !== undefined) return joinGroup(built, place, group, seen)
-    const all = addresses.map((address, index) => `${address}:${ports[index]}`)
-    const options = {
-      listen: [all[number]!],
-      peers: all.slice(0, number),
-      ...(form === 'program' && { dataDirectory: directory }),
-    }
-    const node = await startNode(built, number, options, seen)
-    const program = {
-      dataDirectory: directory,
+    const dataDirectory = place.directory
+    const options = { ...networkOf(place), dataDirectory }
+    const node = await startNode(built, place.number, options, onValue)
+
+    const server = new built.ControlServer(node, {
+      dataDirectory,
       version: '0',
-      log: silent,
+      log: { error: (message) => process.emitWarning(message), warn() {}, info() {}, debug() {} },
+      logLevel: { level: 'info' },
+      entriesMax: 250_000,
       settings: () => [],
       hints: () => new Map(),
-    }
-    if (form === 'program') {
-      await new built.ControlServer(node, {
-        ...program,
-        entriesMax: 250_000,
-        logLevel: { level: 'info' },
-      }).start()
-      built.keepHeapSmall?.()
-    }
-    return (key, value) =>
-      void (value === ''
-        ? node.unset('device_state', key)
-        : node.set('device_state', key, value as DeviceState))
+    })
+    await server.start()
+    built.keepHeapSmall?.()
+
+    return (key, value) => publish(node, key, value)
   },
-})
+}
 
-export const lampfield: Product = lampfieldAs('library')
-export const lampfieldProgram: Product = lampfieldAs('program')
+function networkOf({ number, addresses, ports, mdns = false }: Place): NodeOptions {
+  const endpoints = addresses.map((address, index) => `${address}:${ports[index]}`)
+  return mdns ? { mdns } : { listen: [endpoints[number]!], peers: endpoints.slice(0, number) }
+}
 
+/** An empty value deletes the key. */
+function publish(node: Node, key: string, value: string): void {
+  if (value === '') void node.unset('device_state', key)
+  else void node.set('device_state', key, value as DeviceState)
+}
+
+/** Beside the states, the node reports its own events as `Started`, `Contact` and `Suspicion`. */
 async function startNode(
-  { createNode, entityIdOf }: Built,
+  built: Built,
   number: number,
   options: NodeOptions,
-  seen: Seen,
+  onValue: OnValue,
 ): Promise<Node> {
-  const node = createNode({
+  const node = built.createNode({
     cluster: 'bench',
     clusterKey: new Uint8Array(32).fill(1),
     name: `node${number}`,
-    entityId: entityIdOf(number + 1),
+    entityId: built.entityIdOf(number + 1),
     mdns: false,
     ...options,
   })
-  node.addEventListener('change', ({ detail }) =>
-    seen(detail.key, detail.after as DeviceState | undefined),
-  )
-  node.addEventListener('member', ({ detail }) =>
-    seen(detail.to === 'suspect' ? 'Suspicion' : 'Contact', 'INUSE'),
-  )
+
+  node.addEventListener('change', ({ detail }) => {
+    onValue(detail.key, detail.after as DeviceState | undefined)
+  })
+  node.addEventListener('member', ({ detail }) => {
+    onValue(detail.to === 'suspect' ? 'Suspicion' : 'Contact', 'INUSE')
+  })
+
   await node.start()
+  onValue('Started', 'INUSE')
   return node
 }
 
 /**
  * Each node starts when the one before it has joined, so groups must join in their order. The group
- * shows a value when all its nodes do, and the number at the end of a key chooses the node that
- * writes it.
+ * shows a value when all its nodes do. The number at the end of a key chooses the writer.
  */
 async function joinGroup(
   built: Built,
-  { number, address, addresses, ports }: Place,
+  place: Place,
   group: Group,
-  seen: Seen,
+  onValue: OnValue,
 ): Promise<Publish> {
+  const { number, address, addresses, ports } = place
   const nodes: Node[] = []
-  const seenByOne: Seen = (key, value) => {
-    if (key === 'Suspicion' || nodes.every((node) => node.get('device_state', key) === value)) {
-      seen(key, value)
-    }
+
+  const onValueOfOne: OnValue = (key, value) => {
+    const isShownByAll = nodes.every((node) => node.get('device_state', key) === value)
+    if (isShownByAll || key === 'Suspicion') onValue(key, value)
   }
+
   for (let index = 0; index < group.nodes; index += 1) {
-    const earlier = number * group.nodes + index
-    const [listen, peers] = [
-      [`${address}:${ports[number]! + index}`],
-      earlier === 0 ? [] : [`${addresses[0]}:${ports[0]}`],
-    ]
-    const node = await startNode(
-      built,
-      earlier,
-      { listen, peers, heartbeatMs: group.heartbeatMs },
-      seenByOne,
-    )
+    const earlierNodes = number * group.nodes + index
+    const options = {
+      listen: [`${address}:${ports[number]! + index}`],
+      peers: earlierNodes === 0 ? [] : [`${addresses[0]}:${ports[0]}`],
+      heartbeatMs: group.heartbeatMs,
+    }
+    const node = await startNode(built, earlierNodes, options, onValueOfOne)
     nodes.push(node)
-    await joined(node, earlier)
+    await untilJoined(node, earlierNodes)
   }
-  return (key, value) =>
-    void nodes[Number(/\d*$/.exec(key)![0]) % nodes.length]!.set(
-      'device_state',
-      key,
-      value as DeviceState,
-    )
+
+  return (key, value) => {
+    const keyNumber = Number(/\d*$/.exec(key)![0])
+    publish(nodes[keyNumber % nodes.length]!, key, value)
+  }
 }
 
-/**
- * Waits until a node sees so many others alive, and is connected with all of them or has stopped
- * dialling.
- */
-async function joined(node: Node, others: number): Promise<void> {
-  for (let [connected, connectedAt] = [0, performance.now()]; ; await sleep(50)) {
+/** Waits until a node sees the others alive, and is connected with all or has stopped dialling. */
+async function untilJoined(node: Node, others: number): Promise<void> {
+  let last = { connections: 0, at: performance.now() }
+  for (;;) {
     const { members_alive: alive = 0, connections = 0 } = node.stats()
-    if (connections !== connected) [connected, connectedAt] = [connections, performance.now()]
-    if (alive > others && (connected >= others || performance.now() > connectedAt + 2000)) return
+    if (connections !== last.connections) last = { connections, at: performance.now() }
+
+    const isDialling = connections < others && performance.now() < last.at + diallingPauseMs
+    if (alive > others && !isDialling) return
+    await sleep(50)
   }
 }

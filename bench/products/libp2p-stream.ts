@@ -10,48 +10,58 @@ const protocol = '/bench/1'
  */
 export const libp2pStream: Product = {
   encryption: 'noise',
-  keeper: 'none',
+  storedBy: 'none',
   // Joining changes into messages is the work of a product.
-  takesBursts: false,
-  reportsDeath: false,
-  async join({ address, addresses, number, lampfield }, seen) {
+  supportsBursts: false,
+  reportsFailure: false,
+
+  async join({ address, addresses, number, lampfield }, onValue) {
     // It gives Node 20 the function Promise.withResolvers, which libp2p needs.
     await import(lampfield)
-    const [{ createLibp2p }, { tcp }, { noise }, { yamux }, { multiaddr }, lp] = await Promise.all([
-      import('libp2p'),
-      import('@libp2p/tcp'),
-      import('@chainsafe/libp2p-noise'),
-      import('@chainsafe/libp2p-yamux'),
-      import('@multiformats/multiaddr'),
-      import('it-length-prefixed'),
-    ])
+    const { createLibp2p } = await import('libp2p')
+    const { tcp } = await import('@libp2p/tcp')
+    const { noise } = await import('@chainsafe/libp2p-noise')
+    const { yamux } = await import('@chainsafe/libp2p-yamux')
+    const { multiaddr } = await import('@multiformats/multiaddr')
+    const lp = await import('it-length-prefixed')
+
     const node = await createLibp2p({
       addresses: { listen: [`/ip4/${address}/tcp/4001`] },
       transports: [tcp()],
       connectionEncrypters: [noise()],
       streamMuxers: [yamux()],
     })
+
     const streams: Stream[] = []
     async function use(stream: Stream): Promise<void> {
       streams.push(stream)
       for await (const message of lp.decode(stream)) {
         const [key = '', value] = Buffer.from(message.subarray()).toString().split(' ')
-        seen(key, value)
+        onValue(key, value)
       }
     }
     await node.handle(protocol, use)
+
     for (const other of addresses.slice(0, number)) {
-      const dial = (): Promise<Stream> =>
-        node.dialProtocol(multiaddr(`/ip4/${other}/tcp/4001`), protocol)
-      let stream: Stream | undefined
-      // The other one may not listen yet.
-      while (stream === undefined) stream = await dial().catch(() => sleep(50, undefined))
-      void use(stream)
+      const target = multiaddr(`/ip4/${other}/tcp/4001`)
+      void use(await retry(() => node.dialProtocol(target, protocol)))
     }
+
     return (key, value) => {
-      seen(key, value)
+      onValue(key, value)
       const message = lp.encode.single(Buffer.from(`${key} ${value}`))
       for (const stream of streams) stream.send(message)
     }
   },
+}
+
+/** The other participant may not listen yet. The error of the last attempt is thrown. */
+async function retry(dial: () => Promise<Stream>, attempts = 600): Promise<Stream> {
+  try {
+    return await dial()
+  } catch (error) {
+    if (attempts === 1) throw error
+    await sleep(50)
+    return retry(dial, attempts - 1)
+  }
 }

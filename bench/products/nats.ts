@@ -1,31 +1,25 @@
 import { runDaemon, type Product } from './product.ts'
 
-const program = '/usr/sbin/nats-server'
+const executable = '/usr/sbin/nats-server'
 const port = 4222
 
 /** A key-value bucket of JetStream, in memory. */
 export const nats: Product = {
   encryption: 'TLS',
-  keeper: 'one server',
-  files: { [program]: 'nats-server' },
+  storedBy: 'one server',
+  files: { [executable]: 'nats-server' },
   packages: ['nats'],
-  takesBursts: true,
-  reportsDeath: false,
+  supportsBursts: true,
+  reportsFailure: false,
+
   serve(place) {
     const { certificate, key } = place.tls
-    const tls = ['--tls', '--tlscert', certificate, '--tlskey', key]
-    return runDaemon(place, port, program, [
-      '-a',
-      place.address,
-      '-p',
-      `${port}`,
-      '-js',
-      '-sd',
-      place.directory,
-      ...tls,
-    ])
+    const tls = `--tls --tlscert ${certificate} --tlskey ${key}`
+    const args = `-a ${place.address} -p ${port} -js -sd ${place.directory} ${tls}`
+    return runDaemon(place, port, executable, args.split(' '))
   },
-  async join({ server, tls }, seen) {
+
+  async join({ server, tls }, onValue) {
     const { connect, StorageType } = await import('nats')
     const connection = await connect({
       servers: `${server}:${port}`,
@@ -34,10 +28,12 @@ export const nats: Product = {
     const bucket = await connection
       .jetstream()
       .views.kv('state', { history: 1, storage: StorageType.Memory })
+
     const watcher = await bucket.watch()
     void (async () => {
-      for await (const entry of watcher) seen(entry.key, entry.string())
+      for await (const entry of watcher) onValue(entry.key, entry.string())
     })()
+
     return (key, value) => void bucket.put(key, value)
   },
 }

@@ -1,25 +1,29 @@
 import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { connect } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { hasCode } from '../harness/processes.ts'
 
 /** Where a participant runs: on a host of its own, with an empty directory. */
 export interface Place {
-  /** From 0. */
+  /** Participants are numbered from 0. */
   readonly number: number
   readonly address: string
-  /** Of all participants, by number. */
+  /** The addresses of all participants, by number. */
   readonly addresses: readonly string[]
-  /** On which Lampfield listens, by number. */
+  /** The ports on which Lampfield listens, by number. */
   readonly ports: readonly number[]
-  /** Of the host that runs the server, if the product has one. */
+  /** The address of the central server, if the product has one. */
   readonly server: string
   readonly directory: string
   /** The files of a TLS certificate for `server`, which the workers trust. */
   readonly tls: { readonly certificate: string; readonly key: string }
-  /** The built entry file of Lampfield. */
+  /** The path of the built library. */
   readonly lampfield: string
   readonly group?: Group
+  /** Whether Lampfield finds its peers by mDNS. Otherwise it gets their addresses. */
+  readonly mdns?: boolean
 }
 
 /** Several nodes of Lampfield in one process, which act as one participant. */
@@ -29,36 +33,33 @@ export interface Group {
 }
 
 /**
- * Tells the worker that this participant shows a value. `Node/1` has a value while participant 1 is
+ * Reports that this participant shows a value. `Node/1` has a value while participant 1 is
  * present.
  */
-export type Seen = (key: string, value: string | undefined) => void
+export type OnValue = (key: string, value: string | undefined) => void
 
 /**
- * Publishes a value. No writer waits for an acknowledgement: a change counts when all participants
- * have seen it.
+ * Publishes a value. No writer waits for an acknowledgement: a change is complete when all
+ * participants show it.
  */
 export type Publish = (key: string, value: string) => void
 
 /** A product whose participants share device states. */
 export interface Product {
   readonly encryption: string
-  /** Who has the state that a new participant gets. All of them keep it in memory only. */
-  readonly keeper: string
+  /** Where the state is that a new participant gets. */
+  readonly storedBy: string
   /** The files that it needs, each with its Debian package. */
   readonly files?: Readonly<Record<string, string>>
   /** The packages of `bench/package.json` that it needs. */
   readonly packages?: readonly string[]
-  /** Whether it makes messages of many changes at once by itself. */
-  readonly takesBursts: boolean
-  /**
-   * Whether it tells the others within a minute that the host of a participant is silent, unless
-   * another row shows this.
-   */
-  readonly reportsDeath: boolean
+  /** Whether it accepts many changes at once. */
+  readonly supportsBursts: boolean
+  /** Whether it reports a silent host within a minute. Only one variant of a product sets it. */
+  readonly reportsFailure: boolean
   /** Starts the server that all participants share. */
   serve?(place: Place): Promise<void>
-  join(place: Place, seen: Seen): Promise<Publish>
+  join(place: Place, onValue: OnValue): Promise<Publish>
 }
 
 /** The commands that install what a product lacks on this machine. */
@@ -74,27 +75,32 @@ export function installCommandsOf({ files = {}, packages = [] }: Product): strin
   ]
 }
 
-/**
- * Starts a program that ends with the worker, and waits until it listens on a TCP port of the host.
- */
+/** Starts a daemon that is killed with the worker, and waits until it listens on a TCP port. */
 export async function runDaemon(
   { address, directory }: Place,
   port: number,
-  program: string,
+  executable: string,
   args: readonly string[],
 ): Promise<void> {
-  const child = spawn(program, args, { cwd: directory, stdio: ['ignore', 'ignore', 'ignore'] })
-  let end: string | undefined
-  child
-    .on('error', ({ message }) => (end = message))
-    .on('exit', (code) => (end = `it ended with ${code}`))
-  const isListening = (): Promise<boolean> =>
-    new Promise((resolve) => {
-      const socket = connect(port, address, () => resolve(true)).on('error', () => resolve(false))
-      socket.on('connect', () => socket.destroy())
-    })
-  while (!(await isListening())) {
-    if (end !== undefined) throw new Error(`${program}: ${end}`)
+  const child = spawn(executable, args, { cwd: directory, stdio: 'ignore' })
+  await once(child, 'spawn')
+
+  while (!(await isListening(address, port))) {
+    const status = child.exitCode ?? child.signalCode
+    if (status !== null) throw new Error(`${executable} exited with ${status}`)
     await sleep(20)
+  }
+}
+
+async function isListening(address: string, port: number): Promise<boolean> {
+  const socket = connect(port, address)
+  try {
+    await once(socket, 'connect')
+    return true
+  } catch (error) {
+    if (hasCode(error, 'ECONNREFUSED')) return false
+    throw error
+  } finally {
+    socket.destroy()
   }
 }

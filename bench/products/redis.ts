@@ -1,55 +1,49 @@
 import { runDaemon, type Product } from './product.ts'
 
-const program = '/usr/bin/redis-server'
+const executable = '/usr/bin/redis-server'
 const port = 6379
 
 /** State in a hash, and changes by publish and subscribe. */
 export const redis: Product = {
   encryption: 'TLS',
-  keeper: 'one server',
-  files: { [program]: 'redis-server' },
+  storedBy: 'one server',
+  files: { [executable]: 'redis-server' },
   packages: ['@redis/client'],
-  takesBursts: true,
-  reportsDeath: false,
+  supportsBursts: true,
+  reportsFailure: false,
+
   serve(place) {
     const { certificate, key } = place.tls
-    const tls = [
-      '--tls-port',
-      `${port}`,
-      '--port',
-      '0',
-      '--tls-cert-file',
-      certificate,
-      '--tls-key-file',
-      key,
-      '--tls-auth-clients',
-      'no',
-    ]
-    const memoryOnly = ['--save', '', '--appendonly', 'no']
-    const args = [
-      ...tls,
-      '--tls-ca-cert-file',
-      certificate,
-      ...memoryOnly,
-      '--bind',
-      place.address,
-      '--protected-mode',
-      'no',
-    ]
-    return runDaemon(place, port, program, args)
+    const settings = {
+      bind: place.address,
+      port: '0',
+      'protected-mode': 'no',
+      'tls-port': `${port}`,
+      'tls-cert-file': certificate,
+      'tls-key-file': key,
+      'tls-ca-cert-file': certificate,
+      'tls-auth-clients': 'no',
+      save: '',
+      appendonly: 'no',
+    }
+    const args = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, value])
+    return runDaemon(place, port, executable, args)
   },
-  async join({ server }, seen) {
+
+  async join({ server }, onValue) {
     const { createClient } = await import('@redis/client')
     const client = createClient({ url: `rediss://${server}:${port}` })
     const subscriber = client.duplicate()
     await Promise.all([client.connect(), subscriber.connect()])
+
     await subscriber.subscribe('changes', (message: string) => {
       const [key = '', value] = message.split(' ')
-      seen(key, value)
+      onValue(key, value)
     })
     for (const [key, value] of Object.entries<string>(await client.hGetAll('state'))) {
-      seen(key, value)
+      onValue(key, value)
     }
+
     return (key, value) => {
       void client.hSet('state', key, value)
       void client.publish('changes', `${key} ${value}`)

@@ -1,7 +1,7 @@
 import { connect } from 'node:net'
 import { runDaemon, type Product } from './product.ts'
 
-const program = '/usr/bin/serf'
+const executable = '/usr/bin/serf'
 const port = 7373
 
 /** The messages of Serf's RPC protocol. A header comes before each other message. */
@@ -15,19 +15,21 @@ interface Message {
 /** User events. The agents keep the newest 512 only. */
 export const serf: Product = {
   encryption: 'AES-GCM',
-  keeper: 'none',
-  files: { [program]: 'serf' },
+  storedBy: 'none',
+  files: { [executable]: 'serf' },
   packages: ['@msgpack/msgpack'],
-  takesBursts: true,
-  reportsDeath: true,
-  async join(place, seen) {
+  supportsBursts: true,
+  reportsFailure: true,
+
+  async join(place, onValue) {
     const { address, addresses, number } = place
     const key = Buffer.alloc(16, 'bench').toString('base64')
     const own = `agent -log-level err -node ${number} -bind ${address} -rpc-addr ${address}:${port} -encrypt ${key} -retry-interval 1s`
     const others = addresses
       .filter((other) => other !== address)
       .map((other) => `-retry-join ${other}`)
-    await runDaemon(place, port, program, [own, ...others].join(' ').split(' '))
+    await runDaemon(place, port, executable, [own, ...others].join(' ').split(' '))
+
     const { encode, decodeMultiStream } = await import('@msgpack/msgpack')
     const socket = connect({ port, host: address, noDelay: true })
     let count = 0
@@ -37,15 +39,17 @@ export const serf: Product = {
     }
     call('handshake', { Version: 1 })
     call('stream', { Type: '*' })
+
     void (async () => {
       for await (const message of decodeMultiStream(socket)) {
         const { Event, Name = '', Payload, Members = [] } = message as Message
-        if (Event === 'user') seen(Name, Buffer.from(Payload ?? []).toString())
+        if (Event === 'user') onValue(Name, Buffer.from(Payload ?? []).toString())
         for (const member of Members) {
-          seen(`Node/${member.Name}`, Event === 'member-join' ? 'INUSE' : undefined)
+          onValue(`Node/${member.Name}`, Event === 'member-join' ? 'INUSE' : undefined)
         }
       }
     })()
+
     return (Name, value) => call('event', { Name, Payload: Buffer.from(value), Coalesce: false })
   },
 }

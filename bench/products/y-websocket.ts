@@ -8,29 +8,32 @@ const port = 1234
 /** A shared Y.Map through the server that belongs to y-websocket. */
 export const yWebsocket: Product = {
   encryption: 'TLS',
-  keeper: 'one server',
+  storedBy: 'one server',
   packages: ['y-websocket'],
-  takesBursts: true,
-  reportsDeath: true,
+  supportsBursts: true,
+  reportsFailure: true,
+
   async serve({ address, tls }) {
     const { WebSocketServer } = await import('ws')
-    // It has no types.
+    // This module has no types.
     const { setupWSConnection } = createRequire(import.meta.url)('y-websocket/bin/utils')
+
     const server = createServer({ cert: readFileSync(tls.certificate), key: readFileSync(tls.key) })
     new WebSocketServer({ server }).on('connection', setupWSConnection)
     await new Promise<void>((resolve) => void server.listen(port, address, resolve))
   },
-  async join({ server, number }, seen) {
-    const [{ Doc }, { WebsocketProvider }, { WebSocket }] = await Promise.all([
-      import('yjs'),
-      import('y-websocket'),
-      import('ws'),
-    ])
+
+  async join({ server, number }, onValue) {
+    const { Doc } = await import('yjs')
+    const { WebsocketProvider } = await import('y-websocket')
+    const { WebSocket } = await import('ws')
+
     const document = new Doc()
     const states = document.getMap<string>('state')
     states.observe(({ keysChanged }) => {
-      for (const key of keysChanged) seen(key as string, states.get(key as string))
+      for (const key of keysChanged) onValue(key as string, states.get(key as string))
     })
+
     const options = { WebSocketPolyfill: WebSocket as never, disableBc: true }
     const { awareness } = new WebsocketProvider(
       `wss://${server}:${port}`,
@@ -38,15 +41,17 @@ export const yWebsocket: Product = {
       document,
       options,
     )
+
     const present = new Map<number, string>()
     awareness.on(
       'change',
       ({ added, removed }: { readonly added: number[]; readonly removed: number[] }) => {
         for (const id of added) present.set(id, `Node/${awareness.getStates().get(id)?.['number']}`)
-        for (const id of removed) seen(present.get(id) ?? '', undefined)
+        for (const id of removed) onValue(present.get(id) ?? '', undefined)
       },
     )
     awareness.setLocalState({ number })
+
     return (key, value) => void states.set(key, value)
   },
 }

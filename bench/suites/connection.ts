@@ -2,30 +2,34 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Node } from 'lampfield'
 import type { Built } from '../harness/build.ts'
-import { LoopbackHost } from '../harness/host.ts'
+import { findFreePort } from '../harness/loopback-host.ts'
+import { sample } from '../harness/measures.ts'
 import type { Suite } from '../harness/suite.ts'
 
 const pairs = 10
-/** Identify, the streams of gossipsub and the last syncs end within this time. */
+/** Identify, the streams of gossipsub and the last syncs finish within this time. */
 const afterMs = 500
-const meetMaxMs = 30_000
+const timeoutMs = 30_000
 
 export const connection: Suite = {
   title: `Two running nodes connect for the first time, until ${afterMs} ms after each shows the key of the other. ${pairs} pairs take turns in one process`,
   network: 'loopback',
+
   async run(bench) {
     const built = (await import(bench.lampfield)) as Built
-    for (let pair = 0; pair < pairs; pair += 1) {
-      const row = pair === 0 ? 'the first connection of a process' : 'each later one'
-      if (pair < 2) bench.progress(row)
-      bench.add('processor time at both ends (ms)', row, await connectPair(built))
-    }
+    const measure = 'processor time at both ends (ms)'
+
+    const first = bench.begin('the first connection of a process')
+    first.add(measure, await connectPair(built))
+
+    const later = bench.begin('each later one')
+    later.add(measure, ...(await sample(() => connectPair(built), { count: pairs - 1 })))
   },
 }
 
 /** Returns the processor time in milliseconds. */
 async function connectPair(built: Built): Promise<number> {
-  const { port } = await LoopbackHost.open()
+  const port = await findFreePort()
   const listener = await startNode(built, 1, port)
   const dialler = await startNode(built, 2, 0)
   const nodes = [listener, dialler]
@@ -33,7 +37,7 @@ async function connectPair(built: Built): Promise<number> {
 
   const before = process.cpuUsage()
   dialler.usePeers([`127.0.0.1:${port}`])
-  const signal = AbortSignal.timeout(meetMaxMs)
+  const signal = AbortSignal.timeout(timeoutMs)
   for (const node of nodes) {
     await node.until(() => node.list('device_state').length === 2, { signal })
   }

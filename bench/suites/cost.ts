@@ -1,144 +1,142 @@
-/**
- * What a node of a large real cluster spends, when it is idle and for each change. The kernel
- * counts, so duplicates and headers are included.
- */
+/** What a node of a large real cluster spends. The kernel counts, so headers are included. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { NamespaceHost, now } from '../harness/host.ts'
-import { changeAll, group } from '../harness/measures.ts'
-import type { Bench, Question, Suite } from '../harness/suite.ts'
+import { Cluster, type Usage } from '../harness/cluster.ts'
+import { Bursts, sample, timeRound } from '../harness/measures.ts'
+import { NamespaceHost } from '../harness/namespace-host.ts'
+import { sum } from '../harness/numbers.ts'
+import {
+  counted,
+  planOfClusters,
+  type Bench,
+  type Row,
+  type Sizes,
+  type Suite,
+} from '../harness/suite.ts'
+import { now, poll } from '../harness/time.ts'
 
-/**
- * The same at each size, because the nodes of a process share its compiled code and its wake-ups.
- */
+/** It is the same at each size, because the nodes of a process share compiled code and wake-ups. */
 const nodesPerProcess = 8
+const defaultKeys = 10
 const idleMinMs = 10_000
-/** Single changes: those during which V8 compiles the code, and those of one sample. */
-const changes = { warming: 300, sample: 100, samples: 5 }
+const quietMs = 3000
+const warmUpChanges = 300
+const changesPerSample = 100
+const samples = 5
 
-/** All processes have the same number of nodes, so a size can be rounded. */
-function sizesOf({
-  nodes = [16, 64],
-}: Question): { row: string; processes: number; each: number }[] {
+interface Layout {
+  readonly nodes: number
+  readonly processes: number
+  readonly nodesEach: number
+}
+
+/** What the average node spent in some time. */
+interface Spending {
+  readonly elapsedMs: number
+  readonly bytes: number
+  readonly cpuMs: number
+}
+
+/** Rounds each size, so that all processes have the same number of nodes. */
+function layoutsOf({ nodes = [16, 64] }: Sizes): Layout[] {
   return nodes.map((count) => {
     const processes = Math.ceil(count / nodesPerProcess)
-    const each = Math.round(count / processes)
-    return { row: `${processes * each} nodes`, processes, each }
+    const nodesEach = Math.round(count / processes)
+    return { nodes: processes * nodesEach, processes, nodesEach }
   })
 }
 
 export const cost: Suite = {
-  title: ({ keys = 10, heartbeatMs }) =>
-    `Nodes start one after the other, up to ${nodesPerProcess} in a process, with a heartbeat of ${group(heartbeatMs)} ms. In a burst each changes ${group(keys)} keys. Costs are for one node, and those of a change are without the idle ones`,
-  rows: (question) => sizesOf(question).map(({ row }) => row),
-  isCurve: true,
-  async run(bench) {
-    for (const { row, processes, each } of sizesOf(bench.question)) {
-      bench.progress(row)
-      const options = { group: { nodes: each, heartbeatMs: bench.question.heartbeatMs } }
-      const cluster = new Cluster(
-        'Lampfield',
-        bench.lampfield,
-        NamespaceHost.several(processes),
-        options,
-      )
-      try {
-        for (let number = 0; number < processes - 1; number += 1) await cluster.join(number)
+  title: ({ keys = defaultKeys, heartbeatMs }) =>
+    `Nodes start one after the other, up to ${nodesPerProcess} in a process, with a heartbeat of ${heartbeatMs / 1000} s. In a burst each changes ${counted(keys, 'key')}. Costs are for one node, and those of a change are without the idle ones`,
+  network: 'namespaces',
+  axis: { label: 'nodes', scale: 'linear' },
+  plan: (sizes) => planOfClusters(layoutsOf(sizes).map(({ nodes }) => nodes)),
 
-        // Each node of a process starts when the one before it has connected with all others.
-        const startedAt = await cluster.join(processes - 1)
-        bench.add('a new node connects with all (s)', row, (now() - startedAt) / each / 1000)
-        await measure(bench, row, cluster, each)
-      } catch (error) {
-        bench.leaveOut(row, (error as Error).message)
-      }
-      await cluster.stop()
+  async run(bench) {
+    for (const layout of layoutsOf(bench.sizes)) {
+      const row = bench.begin(counted(layout.nodes, 'node'))
+      await row.attempt(() => measureCluster(bench, row, layout))
     }
   },
 }
 
-async function measure(
-  bench: Bench,
-  row: string,
-  cluster: Cluster,
-  nodesEach: number,
-): Promise<void> {
-  const [nodes, keys] = [cluster.hosts.length * nodesEach, (bench.question.keys ?? 10) * nodesEach]
+async function measureCluster(bench: Bench, row: Row, layout: Layout): Promise<void> {
+  const { nodes, processes, nodesEach } = layout
+  const { keys = defaultKeys, heartbeatMs } = bench.sizes
+  const group = { nodes: nodesEach, heartbeatMs }
+  await using cluster = new Cluster(bench, NamespaceHost.several(processes), { group })
 
-  /** The averages over all nodes. */
-  async function spentOn(
-    work: () => Promise<unknown>,
-  ): Promise<{ ms: number; bytes: number; cpuMs: number }> {
-    const before = await cluster.usages()
-    await work()
-    const after = await cluster.usages()
-    const growth = (what: 'at' | 'sentBytes' | 'cpuMs'): number =>
-      after.reduce((sum, each, index) => sum + each[what] - before[index]![what], 0)
-    return {
-      ms: growth('at') / after.length,
-      bytes: growth('sentBytes') / nodes,
-      cpuMs: growth('cpuMs') / nodes,
-    }
+  for (const host of cluster.hosts.slice(0, -1)) await cluster.join(host)
+  const startedAt = await cluster.join(cluster.last)
+  row.add('a new node connects with all (s)', (now() - startedAt) / nodesEach / 1000)
+  await untilDiallingStops(cluster)
+
+  // Each change waits for the one before it, so each has its own message.
+  const bursts = new Bursts(cluster)
+  const timeChanges = (count: number): Promise<number[]> => sample(() => bursts.time(1), { count })
+  await timeRound(cluster, 0, keys * nodesEach)
+  await timeChanges(warmUpChanges)
+  await sleep(quietMs)
+
+  const suspicionsBefore = await cluster.total('suspicions')
+  const idle = await spendingDuring(cluster, nodes, () => sleep(idleMsOf(nodes, heartbeatMs)))
+
+  for (let taken = 0; taken < samples; taken += 1) {
+    const busy = await spendingDuring(cluster, nodes, async () => {
+      row.add('single change (ms)', ...(await timeChanges(changesPerSample)))
+    })
+    const { bytes, cpuMs } = withoutIdle(busy, idle)
+    row.add('sent for a change (bytes)', bytes / changesPerSample)
+    row.add('processor for a change (µs)', (1000 * cpuMs) / changesPerSample)
   }
 
-  let written = 0
-  /**
-   * Each change waits for the one before it, so each has a message of its own. Returns their times.
-   */
-  async function change(count: number): Promise<number[]> {
-    const timesMs: number[] = []
-    for (; timesMs.length < count; written += 1) {
-      const seen = cluster.count(written + 1)
-      const { at } = await cluster.hosts[0]!.tell({
-        do: 'write',
-        changes: 1,
-        keys: 1,
-        first: written,
-      })
-      timesMs.push((await seen) - at)
-    }
-    return timesMs
-  }
-
-  // Nodes go on dialling after they have joined.
-  for (
-    let [tries, accepted] = [0, -1];
-    accepted !== (accepted = await cluster.total('accepted'));
-    tries += 1
-  ) {
-    if (tries === 60) throw new Error('the nodes were still opening connections after 180 s')
-    await sleep(3000)
-  }
-  await changeAll(cluster, 0, keys)
-  await change(changes.warming)
-  await sleep(3000)
-
-  const suspicions = await cluster.total('suspicions')
-  // A burst aligns the heartbeats of all nodes, so only whole intervals give their average. The
-  // interval grows from 10 nodes on.
-  const intervalMs = bench.question.heartbeatMs * Math.max(1, nodes / 10)
-  const idle = await spentOn(() => sleep(intervalMs * Math.ceil(idleMinMs / intervalMs)))
-  for (let sample = 0; sample < changes.samples; sample += 1) {
-    const { ms, bytes, cpuMs } = await spentOn(async () =>
-      bench.add('single change (ms)', row, ...(await change(changes.sample))),
-    )
-    bench.add(
-      'sent for a change (bytes)',
-      row,
-      (bytes - (idle.bytes * ms) / idle.ms) / changes.sample,
-    )
-    bench.add(
-      'processor for a change (µs)',
-      row,
-      (1000 * (cpuMs - (idle.cpuMs * ms) / idle.ms)) / changes.sample,
-    )
-  }
-  for (let round = 1; round <= 5; round += 1) {
+  for (let round = 1; round <= samples; round += 1) {
     await sleep(300)
-    bench.add('burst, time to converge (ms)', row, await changeAll(cluster, round, keys))
+    row.add('burst, time to converge (ms)', await timeRound(cluster, round, keys * nodesEach))
   }
-  bench.add('idle: sent (kbit/s)', row, (8 * idle.bytes) / idle.ms)
-  bench.add('idle: processor (% of a core)', row, (100 * idle.cpuMs) / idle.ms)
-  bench.add('connections', row, (await cluster.total('connections')) / nodes)
-  bench.add('suspicions after the start', row, (await cluster.total('suspicions')) - suspicions)
+
+  row.add('idle: sent (kbit/s)', (8 * idle.bytes) / idle.elapsedMs)
+  row.add('idle: processor (% of a core)', (100 * idle.cpuMs) / idle.elapsedMs)
+  row.add('connections', (await cluster.total('openConnections')) / nodes)
+  row.add('suspicions after the start', (await cluster.total('suspicions')) - suspicionsBefore)
+}
+
+function untilDiallingStops(cluster: Cluster): Promise<void> {
+  return poll(180_000, 'opening all connections', async () => {
+    const before = await cluster.total('acceptedConnections')
+    await sleep(quietMs)
+    return before === (await cluster.total('acceptedConnections'))
+  })
+}
+
+/**
+ * A burst aligns the heartbeats of all nodes, so only whole intervals give their average. The
+ * interval grows from 10 nodes on.
+ */
+function idleMsOf(nodes: number, heartbeatMs: number): number {
+  const intervalMs = heartbeatMs * Math.max(1, nodes / 10)
+  return intervalMs * Math.ceil(idleMinMs / intervalMs)
+}
+
+async function spendingDuring(
+  cluster: Cluster,
+  nodes: number,
+  work: () => Promise<void>,
+): Promise<Spending> {
+  const before = await cluster.usages()
+  await work()
+  const after = await cluster.usages()
+
+  const growthOf = (counter: keyof Usage): number =>
+    sum(after.map((usage, index) => usage[counter] - before[index]![counter]))
+  return {
+    elapsedMs: growthOf('at') / after.length,
+    bytes: growthOf('sentBytes') / nodes,
+    cpuMs: growthOf('cpuMs') / nodes,
+  }
+}
+
+function withoutIdle({ elapsedMs, bytes, cpuMs }: Spending, idle: Spending): Spending {
+  const share = elapsedMs / idle.elapsedMs
+  return { elapsedMs, bytes: bytes - share * idle.bytes, cpuMs: cpuMs - share * idle.cpuMs }
 }

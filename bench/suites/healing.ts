@@ -1,88 +1,85 @@
-/** The keys that differ between real nodes over time, through a partition and its healing. */
+/** The keys that differ between real nodes over time, through a network partition. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { LoopbackHost } from '../harness/host.ts'
-import { restMs } from '../harness/measures.ts'
-import type { Suite } from '../harness/suite.ts'
-import { timelineOf, type Moment } from '../report/timeline.ts'
-import type { Sighting } from '../harness/worker.ts'
+import { Cluster, settleMs } from '../harness/cluster.ts'
+import type { Host } from '../harness/host.ts'
+import { LoopbackHost } from '../harness/loopback-host.ts'
+import { timeRound } from '../harness/measures.ts'
+import { MeasurementError, type Moment, type Suite } from '../harness/suite.ts'
+import type { Observation } from '../harness/worker/observer.ts'
 
 const nodes = 3
 const keysEach = 100
-/** Longer than a change takes, so that connected nodes are equal between two changes. */
+/** It is longer than a change takes, so that connected nodes converge between two changes. */
 const changeIntervalMs = 100
-/** The plot omits `warming`, in which a new neighbour can still have the timeout of a far one. */
-const phasesMs = { warming: 4000, before: 2000, dropped: 2000, after: 2000 }
+/** The plot omits the warm-up, in which a new neighbour can still have the timeout of a far one. */
+const phasesMs = { warmUp: 4000, before: 2000, split: 2000, after: 2000 }
 
 export const healing: Suite = {
-  title: `Each of ${nodes} processes has ${keysEach} keys, and changes one every ${changeIntervalMs} ms. A partition isolates one process until ${phasesMs.dropped / 1000} s after both sides have dropped each other's states`,
+  title: `Each of ${nodes} processes has ${keysEach} keys, and changes one every ${changeIntervalMs} ms. A network partition isolates one process until ${phasesMs.split / 1000} s after both sides have dropped each other's states`,
   network: 'loopback',
-  async run(bench) {
-    const row = 'a partition'
-    bench.progress(row)
-    const hosts = await Promise.all(Array.from({ length: nodes }, () => LoopbackHost.open()))
-    const cluster = new Cluster('Lampfield', bench.lampfield, hosts)
-    await cluster.start()
-    for (const host of hosts) await host.tell({ do: 'record' })
-    await cluster.fill(0, keysEach)
-    await cluster.agree(0, nodes * keysEach)
 
-    const timer = keepChanging(hosts)
-    await sleep(phasesMs.warming + phasesMs.before)
-    const cutAt = hosts[0]!.plug(false)
-    await Promise.all([
-      cluster.expect('Node/0', undefined, [1, 2]),
-      cluster.expect('Node/1', undefined, [0]),
-      cluster.expect('Node/2', undefined, [0]),
-    ])
-    await sleep(phasesMs.dropped)
-    const healedAt = hosts[0]!.plug(true)
+  async run(bench) {
+    const row = bench.begin('a partition')
+    await using cluster = new Cluster(bench, await LoopbackHost.several(nodes))
+    await cluster.start()
+    for (const host of cluster.hosts) await host.call('startRecording')
+    await timeRound(cluster, 0, keysEach)
+
+    const timer = keepChanging(cluster.hosts)
+    await sleep(phasesMs.warmUp + phasesMs.before)
+
+    const partitionedAt = cluster.first.isolate()
+    await cluster.untilSplit(cluster.first)
+    await sleep(phasesMs.split)
+
+    const healedAt = cluster.first.reconnect()
     await cluster.meet()
     await sleep(phasesMs.after)
     clearInterval(timer)
-    await sleep(restMs)
+    await sleep(settleMs)
 
-    const answers = await Promise.all(hosts.map((host) => host.tell({ do: 'record' })))
-    await cluster.stop()
+    const recordings = await Promise.all(cluster.hosts.map((host) => host.call('stopRecording')))
+    const moments = differencesOf(recordings).filter(
+      ({ at }) => at >= partitionedAt - phasesMs.before,
+    )
+    const convergedAt = moments.find(({ at, keys }) => at > healedAt && keys === 0)?.at
+    if (convergedAt === undefined) throw new MeasurementError('the nodes did not converge')
 
-    const startAt = cutAt - phasesMs.before
-    const moments = differencesOf(answers.map(({ sightings }) => sightings!))
-    const equalAt = moments.find(({ at, keys }) => at > healedAt && keys === 0)?.at
-    if (equalAt === undefined) throw new Error('the nodes still differed after the last change')
+    row.add('most keys that differ', Math.max(...moments.map(({ keys }) => keys)))
+    row.add('time to converge (ms)', convergedAt - healedAt)
 
-    const shown = moments.filter(({ at }) => at >= startAt)
-    bench.add('most keys that differ', row, Math.max(...shown.map(({ keys }) => keys)))
-    bench.add('equal again after its end (ms)', row, equalAt - healedAt)
-    const title = `Keys that differ between ${nodes} real nodes, while each changes ${1000 / changeIntervalMs} keys a second`
-    bench.draw(timelineOf(title, shown, { startAt, cutAt, healedAt, equalAt }))
+    const title = `${nodes} real nodes, each changing ${1000 / changeIntervalMs} keys a second`
+    bench.draw({ title, moments, partitionedAt, healedAt, convergedAt })
   },
 }
 
 /** Each host changes its keys in turn, until the timer is cleared. */
-function keepChanging(hosts: readonly LoopbackHost[]): NodeJS.Timeout {
+function keepChanging(hosts: readonly Host[]): NodeJS.Timeout {
   let changes = 0
   return setInterval(() => {
     const round = 1 + Math.floor(changes / keysEach)
     for (const [number, host] of hosts.entries()) {
       const first = number * keysEach + (changes % keysEach)
-      void host.tell({ do: 'fill', round, keys: 1, first })
+      void host.call('writeRound', round, { first, keys: 1 })
     }
     changes += 1
   }, changeIntervalMs)
 }
 
-/** After each change on any node, the number of keys for which not all nodes show the same. */
-export function differencesOf(sightingsByNode: readonly (readonly Sighting[])[]): Moment[] {
-  const states = sightingsByNode.map(() => new Map<string, string | undefined>())
-  const sightings = sightingsByNode
-    .flatMap((ofNode, node) => ofNode.map((sighting) => ({ ...sighting, state: states[node]! })))
+/** Counts, after each change on any node, the keys for which not all nodes show the same. */
+export function differencesOf(recordings: readonly (readonly Observation[])[]): Moment[] {
+  const states = recordings.map(() => new Map<string, string | undefined>())
+  const observations = recordings
+    .flatMap((recording, node) => recording.map((each) => ({ ...each, state: states[node]! })))
     .sort((a, b) => a.at - b.at)
 
   const differing = new Set<string>()
-  return sightings.map(({ at, key, value, state }) => {
+  const moments: Moment[] = []
+  for (const { at, key, value, state } of observations) {
     state.set(key, value)
     if (states.every((other) => other.get(key) === value)) differing.delete(key)
     else differing.add(key)
-    return { at, keys: differing.size }
-  })
+    moments.push({ at, keys: differing.size })
+  }
+  return moments
 }

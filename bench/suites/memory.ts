@@ -1,49 +1,45 @@
 /** The memory to plan for: that of the whole daemon, with its store, HTTP server and history. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Daemon } from '../harness/daemon.ts'
-import { NamespaceHost } from '../harness/host.ts'
+import { NamespaceHost } from '../harness/namespace-host.ts'
 import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
-import type { Suite } from '../harness/suite.ts'
+import type { Row, Suite } from '../harness/suite.ts'
 
 /** V8 returns unused memory to the system when a process has been quiet for at least 8 s. */
 const restMs = 12_000
 
-const rows = {
-  idle: 'idle',
-  filled: 'with 50,000 shared values',
-  emptied: 'after 120,000 were set and deleted',
-}
-
 export const memory: Suite = {
   title: `Two daemons, of which one runs \`db import\` and \`db deltree\`. Resident memory is read after ${restMs / 1000} s of rest, and then the heap after a garbage collection`,
-  async run(bench) {
-    bench.progress(rows.idle)
-    const daemons = await Daemon.startAll(bench.lampfield, NamespaceHost.several(2))
-    const [writer] = daemons as [Daemon]
+  network: 'namespaces',
 
-    async function measure(row: string): Promise<void> {
-      await sleep(restMs)
-      for (const daemon of daemons) {
-        bench.add('resident (MB)', row, daemon.residentBytes() / 1e6)
-        bench.add('heap (MB)', row, (await daemon.heapBytes()) / 1e6)
-      }
-    }
+  async run(bench) {
+    const hosts = NamespaceHost.several(2)
+    await using writer = await Daemon.start(bench, hosts[0]!)
+    await using reader = await Daemon.start(bench, hosts[1]!, writer)
 
     async function importValues(count: number, first: number): Promise<void> {
       await writer.run('db', 'import', writePhoneBook(writer.host.directory, count, first))
-      for (const daemon of daemons) await daemon.untilValues(first + count)
+      await reader.untilValues(first + count)
     }
 
-    await measure(rows.idle)
+    async function measure(row: Row): Promise<void> {
+      await sleep(restMs)
+      for (const daemon of [writer, reader]) {
+        row.add('resident (MB)', daemon.memory().residentBytes / 1e6)
+        row.add('heap (MB)', (await daemon.heapBytes()) / 1e6)
+      }
+    }
 
-    bench.progress(rows.filled)
+    await measure(bench.begin('idle'))
+
+    const filled = bench.begin('with 50,000 shared values')
     await importValues(50_000, 0)
-    await measure(rows.filled)
+    await measure(filled)
 
-    bench.progress(rows.emptied)
+    const emptied = bench.begin('after 120,000 were set and deleted')
     await importValues(70_000, 50_000)
     await writer.run('db', 'deltree', phoneBookFamily)
-    for (const daemon of daemons) await daemon.untilValues(0)
-    await measure(rows.emptied)
+    await reader.untilValues(0)
+    await measure(emptied)
   },
 }

@@ -1,10 +1,13 @@
 /** Where the time of a change goes. */
 import { readFileSync } from 'node:fs'
 import type { Profiler } from 'node:inspector'
-import { storm, withNodes } from '../harness/measures.ts'
-import type { Suite } from '../harness/suite.ts'
+import { Cluster } from '../harness/cluster.ts'
+import { Bursts, sample } from '../harness/measures.ts'
+import { NamespaceHost } from '../harness/namespace-host.ts'
+import { sum } from '../harness/numbers.ts'
+import { counted, type Suite } from '../harness/suite.ts'
 
-/** The parts, by the paths of their sources. The first that matches counts. */
+/** The parts, by the paths of their sources. The first match wins. */
 const parts: Readonly<Record<string, RegExp>> = {
   'garbage collector': /^\(garbage collector\)/,
   'Yjs and lib0': /node_modules\/(yjs|lib0)\//,
@@ -14,61 +17,66 @@ const parts: Readonly<Record<string, RegExp>> = {
   'rest of Lampfield': /src\//,
   'Node.js and the bench': /^/,
 }
-const changes = 20_000
-
-/**
- * The source of each line of a built file. esbuild names each source in a comment before its code.
- */
-function sourcesOf(built: string): string[] {
-  let source = ''
-  return readFileSync(built, 'utf8')
-    .split('\n')
-    .map((line) => (source = /^\/\/ (\S*(?:node_modules|src)\/\S+)$/.exec(line)?.[1] ?? source))
-}
-
-/**
- * The share of each part in the samples that are not idle. A function of Node.js counts for the
- * part that called it.
- */
-function sharesOf({ nodes }: Profiler.Profile, built: string): Map<string, number> {
-  const [sources, byId] = [sourcesOf(built), new Map(nodes.map((node) => [node.id, node]))]
-  const counts = new Map(Object.keys(parts).map((part) => [part, 0]))
-  function count(
-    { callFrame, hitCount = 0, children = [] }: Profiler.ProfileNode,
-    caller: string,
-  ): void {
-    const { functionName, url, lineNumber } = callFrame
-    if (functionName === '(idle)') return
-    const source = url.endsWith(built)
-      ? sources[lineNumber]!
-      : url.startsWith('file:') || functionName.startsWith('(')
-        ? functionName
-        : caller
-    const part = Object.keys(parts).find((each) => parts[each]!.test(source))!
-    counts.set(part, counts.get(part)! + hitCount)
-    for (const child of children) count(byId.get(child)!, source)
-  }
-  count(nodes[0]!, '')
-  const total = [...counts.values()].reduce((sum, each) => sum + each)
-  return new Map([...counts].map(([part, samples]) => [part, samples / total]))
-}
+const keys = 20_000
+const warmUps = 2
+const profiledBursts = 5
 
 export const profile: Suite = {
-  title:
-    "One of 2 nodes sets 100,000 new keys, in bursts of 20,000. The samples of V8's profiler in the main thread of each",
+  title: `One of 2 nodes sets new keys, in ${profiledBursts} bursts of ${counted(keys, 'key')}. The samples of V8's profiler in the main thread of each`,
+  network: 'namespaces',
+
   async run(bench) {
-    await withNodes(bench, 2, async (cluster) => {
-      for (let burst = 0; burst < 7; burst += 1) {
-        // The first ones compile the code.
-        if (burst === 2) for (const host of cluster.hosts) await host.tell({ do: 'profile' })
-        await storm(cluster, changes, burst * changes)
-      }
-      for (const [index, column] of ['writer (%)', 'reader (%)'].entries()) {
-        const answer = await cluster.hosts[index]!.tell({ do: 'profile' })
-        for (const [part, share] of sharesOf(answer.profile!, bench.lampfield)) {
-          bench.add(column, part, 100 * share)
-        }
-      }
-    })
+    await using cluster = new Cluster(bench, NamespaceHost.several(2))
+    await cluster.start()
+
+    const bursts = new Bursts(cluster)
+    await sample(() => bursts.time(keys), { count: warmUps })
+    for (const host of cluster.hosts) await host.call('startProfiler')
+    await sample(() => bursts.time(keys), { count: profiledBursts })
+
+    const writer = percentsOf(await cluster.first.call('stopProfiler'), bench.lampfield)
+    const reader = percentsOf(await cluster.last.call('stopProfiler'), bench.lampfield)
+    for (const part of Object.keys(parts)) {
+      const row = bench.begin(part)
+      row.add('writer (%)', writer.get(part) ?? 0)
+      row.add('reader (%)', reader.get(part) ?? 0)
+    }
   },
+}
+
+/** The share of each part in the samples that are not idle. */
+function percentsOf({ nodes }: Profiler.Profile, bundle: string): Map<string, number> {
+  const sources = sourcesByLine(bundle)
+  const nodesById = new Map(nodes.map((node) => [node.id, node]))
+  const hits = new Map<string, number>()
+
+  /** A function of Node.js has no source here, and is attributed to its caller. */
+  function sourceOf({ callFrame }: Profiler.ProfileNode): string | undefined {
+    const { functionName, url, lineNumber } = callFrame
+    if (url.endsWith(bundle)) return sources[lineNumber]
+    return url.startsWith('file:') || functionName.startsWith('(') ? functionName : undefined
+  }
+
+  function visit(node: Profiler.ProfileNode, caller: string): void {
+    const source = sourceOf(node) ?? caller
+    if (source === '(idle)') return
+
+    const [part] = Object.entries(parts).find(([, pattern]) => pattern.test(source))!
+    hits.set(part, (hits.get(part) ?? 0) + (node.hitCount ?? 0))
+    for (const child of node.children ?? []) visit(nodesById.get(child)!, source)
+  }
+
+  visit(nodes[0]!, '')
+  const total = sum([...hits.values()])
+  return new Map([...hits].map(([part, count]) => [part, (100 * count) / total]))
+}
+
+/** esbuild puts the path of each source into a comment before its code. */
+function sourcesByLine(bundle: string): string[] {
+  const sources: string[] = []
+  for (const line of readFileSync(bundle, 'utf8').split('\n')) {
+    const path = /^\/\/ (\S*(?:node_modules|src)\/\S+)$/.exec(line)?.[1]
+    sources.push(path ?? sources.at(-1) ?? '')
+  }
+  return sources
 }

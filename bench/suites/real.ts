@@ -1,85 +1,107 @@
-/**
- * How long real nodes take to converge after each kind of event. They run on the loopback
- * interface, so this needs only Node.js.
- */
+/** How the convergence of real nodes grows with the size of the cluster. */
+import { availableParallelism } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster } from '../harness/cluster.ts'
-import { LoopbackHost } from '../harness/host.ts'
-import { changeAll, group, restMs, singleChanges } from '../harness/measures.ts'
-import type { Question, Suite } from '../harness/suite.ts'
+import { Cluster, settleMs } from '../harness/cluster.ts'
+import { LoopbackHost } from '../harness/loopback-host.ts'
+import { assertFitsMachine, timeRound, timeSingleChanges } from '../harness/measures.ts'
+import { range } from '../harness/numbers.ts'
+import {
+  counted,
+  planOfClusters,
+  type Bench,
+  type Row,
+  type Sizes,
+  type Suite,
+} from '../harness/suite.ts'
 
-/** Each node is a process. More of them would measure how the machine shares its cores. */
-const nodesMax = 16
-const measure = 'time to converge (ms)'
-const rows = {
-  single: 'a single change',
-  burst: 'a burst',
-  partition: 'after a partition',
-  crash: 'after a crash',
-  join: 'a node joins',
+const cores = availableParallelism()
+const defaultKeys = 100
+/** A quick run starts at most this many nodes for each core, since handshakes take long. */
+const quickNodesPerCore = 4
+/** Nodes dial a lost member at this interval, so healing depends on when a partition ends. */
+const redialMs = 1000
+
+function countsOf({ nodes, isQuick }: Sizes): readonly number[] {
+  const nodesMax = isQuick ? quickNodesPerCore * cores : Infinity
+  return nodes ?? [2, 4, 8, 16].filter((count) => count <= nodesMax)
 }
 
-const sizesOf = ({ nodes, keys = 1000 }: Question) => ({ count: nodes?.[0] ?? 3, keys })
-
 export const real: Suite = {
-  title(question) {
-    const { count, keys } = sizesOf(question)
-    return `${count} processes without packet loss, each with ${group(keys)} keys. In a burst, and during a partition, each changes all its keys`
-  },
+  title: ({ keys = defaultKeys }) =>
+    `Time to converge. Each node is a process with ${counted(keys, 'key')}, and all share the ${counted(cores, 'core')} of this machine`,
   network: 'loopback',
-  rows: () => Object.values(rows),
+  axis: { label: `nodes sharing ${counted(cores, 'core')}`, scale: 'log' },
+  plan: (sizes) => planOfClusters(countsOf(sizes)),
+
   async run(bench) {
-    const { count, keys } = sizesOf(bench.question)
-    if (count > nodesMax) {
-      return bench.leaveOut('real', `it runs at most ${nodesMax} nodes: --only cost runs more`)
+    for (const count of countsOf(bench.sizes)) {
+      const row = bench.begin(counted(count, 'node'))
+      await row.attempt(() => measureCluster(bench, row, count))
     }
-    bench.progress(rows.single)
-    const hosts = await Promise.all(Array.from({ length: count }, () => LoopbackHost.open()))
-    const cluster = new Cluster('Lampfield', bench.lampfield, hosts)
-    const [last, others] = [count - 1, [...hosts.keys()].slice(0, -1)]
-    await cluster.start()
-    await sleep(restMs)
-    bench.add(measure, rows.single, ...(await singleChanges(cluster, 50)))
-
-    bench.progress(rows.burst)
-    let round = 0
-    // The first one creates the keys, and V8 compiles the code.
-    await changeAll(cluster, round, keys)
-    while (round < 7) {
-      await sleep(100)
-      bench.add(measure, rows.burst, await changeAll(cluster, (round += 1), keys))
-    }
-
-    bench.progress(rows.partition)
-    const eachSideAgrees = (): Promise<unknown> =>
-      Promise.all([cluster.agree(round, last * keys, others), cluster.agree(round, keys, [last])])
-    // Nodes dial a lost member once a second, so the result depends on when the partition ends.
-    for (const longerMs of [0, 333, 667]) {
-      hosts[last]!.plug(false)
-      await eachSideAgrees()
-      await cluster.fill((round += 1), keys)
-      await eachSideAgrees()
-      await sleep(longerMs)
-      const [agreed, at] = [cluster.agree(round, count * keys), hosts[last]!.plug(true)]
-      bench.add(measure, rows.partition, (await agreed) - at)
-    }
-
-    // Each crash needs a join before the next one, so both rows come from one loop.
-    bench.progress(rows.crash)
-    const joinsMs: number[] = []
-    while (joinsMs.length < 3) {
-      await sleep(restMs / 2)
-      const [dropped, killedAt] = [cluster.agree(round, last * keys, others), hosts[last]!.kill()]
-      bench.add(measure, rows.crash, (await dropped) - killedAt)
-      const startedAt = await cluster.join(last)
-      const [agreedAt] = await Promise.all([
-        cluster.agree(round, count * keys),
-        cluster.fill(round, keys, [last]),
-      ])
-      joinsMs.push(agreedAt - startedAt)
-    }
-    bench.progress(rows.join)
-    bench.add(measure, rows.join, ...joinsMs)
-    await cluster.stop()
   },
+}
+
+async function measureCluster(bench: Bench, row: Row, count: number): Promise<void> {
+  const { keys = defaultKeys, isQuick } = bench.sizes
+  assertFitsMachine(count)
+  await using cluster = new Cluster(bench, await LoopbackHost.several(count))
+  await cluster.start()
+
+  row.add('single change (ms)', ...(await timeSingleChanges(cluster, { count: isQuick ? 20 : 50 })))
+
+  // The first round creates the keys, and V8 compiles the code.
+  let round = 0
+  await timeRound(cluster, round, keys)
+  while (round < 5) {
+    round += 1
+    await sleep(50)
+    row.add('burst (ms)', await timeRound(cluster, round, keys))
+  }
+
+  const partitions = isQuick ? 2 : 3
+  for (const index of range(partitions)) {
+    round += 1
+    const durationMs = redialMs * (0.5 + index / partitions)
+    row.add('after a partition (ms)', await timeHealing(cluster, round, keys, durationMs))
+  }
+
+  const crashes = isQuick ? 0 : 3
+  for (let crash = 0; crash < crashes; crash += 1) {
+    await sleep(settleMs)
+    row.add('after a crash (ms)', await timeCrash(cluster, round, keys))
+    row.add('a node joins (ms)', await timeJoin(cluster, round, keys))
+  }
+}
+
+/** The last node is isolated for about this time, and both sides write a round meanwhile. */
+async function timeHealing(
+  cluster: Cluster,
+  round: number,
+  keys: number,
+  durationMs: number,
+): Promise<number> {
+  const others = cluster.othersThan(cluster.last)
+  cluster.last.isolate()
+  await sleep(durationMs)
+
+  await cluster.writeRound(round, keys)
+  await cluster.untilRound(round, others.length * keys, others)
+
+  const converged = cluster.untilRound(round, cluster.hosts.length * keys)
+  const healedAt = cluster.last.reconnect()
+  return (await converged) - healedAt
+}
+
+async function timeCrash(cluster: Cluster, round: number, keys: number): Promise<number> {
+  const others = cluster.othersThan(cluster.last)
+  const converged = cluster.untilRound(round, others.length * keys, others)
+  const killedAt = cluster.last.kill()
+  return (await converged) - killedAt
+}
+
+async function timeJoin(cluster: Cluster, round: number, keys: number): Promise<number> {
+  const startedAt = await cluster.join(cluster.last)
+  const converged = cluster.untilRound(round, cluster.hosts.length * keys)
+  await cluster.writeRound(round, keys, [cluster.last])
+  return (await converged) - startedAt
 }

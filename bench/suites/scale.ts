@@ -1,75 +1,68 @@
 /** Real nodes that start together, and what they need afterwards. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
-import { NamespaceHost } from '../harness/host.ts'
-import type { Suite } from '../harness/suite.ts'
+import { timeRound } from '../harness/measures.ts'
+import { NamespaceHost } from '../harness/namespace-host.ts'
+import { range } from '../harness/numbers.ts'
+import { counted, type Row, type Suite } from '../harness/suite.ts'
+import { now } from '../harness/time.ts'
 
+const keys = 10
+/** By then all nodes are connected directly, and V8 has done the work that follows a start. */
+const calmMs = 20_000
 const idleMs = 5000
+/** V8 collects garbage a few times in the first minutes, so one idle sample is not enough. */
+const samples = 5
 
 export const scale: Suite = {
-  title:
-    'Nodes start at the same moment on this machine, each with the addresses of those before it. Then each changes 10 keys at once, and then nothing changes',
-  isCurve: true,
+  title: `Nodes start at the same moment on this machine, each with the addresses of those before it. Then each changes ${keys} keys at once, and then nothing changes`,
+  network: 'namespaces',
+  axis: { label: 'nodes', scale: 'linear' },
+
   async run(bench) {
     for (const count of [1, 3, 16, 30]) {
-      const row = `${count} ${count === 1 ? 'node' : 'nodes'}`
-      bench.progress(row)
-      const [cluster, startedAt] = [
-        new Cluster('Lampfield', bench.lampfield, NamespaceHost.several(count)),
-        performance.now(),
-      ]
-      try {
-        await cluster.start()
-        const startMs = performance.now() - startedAt
-        // Until all are connected directly, and V8 has ended the work that follows a start.
-        await sleep(20_000)
+      const row = bench.begin(counted(count, 'node'))
+      await using cluster = new Cluster(bench, NamespaceHost.several(count))
+
+      await row.attempt(async () => {
+        const startedAt = now()
+        const metAt = await cluster.start()
+        await sleep(calmMs)
+
         if (count > 1) {
-          bench.add('start until all see all (s)', row, startMs / 1000)
-          bench.add('suspicions', row, await cluster.total('suspicions'))
-          bench.add(
-            'handshakes beyond one for each pair',
-            row,
-            (await cluster.total('accepted')) - (count * (count - 1)) / 2,
-          )
-          for (let round = 0; round < 5; round += 1) {
-            const write = (index: number) =>
-              ({ do: 'write', changes: 10, keys: 10, first: 10 * (round * count + index) }) as const
-            const equal = cluster.count(10 * count * (round + 1))
-            const written = await Promise.all(
-              cluster.hosts.map((host, index) => host.tell(write(index))),
-            )
-            bench.add(
-              'until all are equal (ms)',
-              row,
-              (await equal) - Math.min(...written.map(({ at }) => at)),
-            )
-            await sleep(500)
-          }
+          row.add('start until all see all (s)', (metAt - startedAt) / 1000)
+          await measureConnected(cluster, row)
         }
-        // V8 collects garbage some times in the first minutes. So each row has at least 5 samples.
-        for (let samples = 0; samples < 5; samples += count) {
-          const before = await cluster.usages()
-          await sleep(idleMs)
-          for (const [index, { at, cpuMs, sentBytes }] of (await cluster.usages()).entries()) {
-            const ms = at - before[index]!.at
-            bench.add(
-              'idle: processor (% of a core)',
-              row,
-              ((cpuMs - before[index]!.cpuMs) / ms) * 100,
-            )
-            if (count > 1) {
-              bench.add(
-                'idle: sent by a node, with all headers (kbit/s)',
-                row,
-                (8 * (sentBytes - before[index]!.sentBytes)) / ms,
-              )
-            }
-          }
-        }
-      } catch (error) {
-        bench.leaveOut(row, (error as Error).message)
-      }
-      await cluster.stop()
+        for (let taken = 0; taken < samples; taken += count) await measureIdle(cluster, row)
+      })
     }
   },
+}
+
+async function measureConnected(cluster: Cluster, row: Row): Promise<void> {
+  const count = cluster.hosts.length
+  const pairs = (count * (count - 1)) / 2
+  row.add('suspicions', await cluster.total('suspicions'))
+  row.add('redundant handshakes', (await cluster.total('acceptedConnections')) - pairs)
+
+  for (const round of range(samples)) {
+    row.add('time to converge (ms)', await timeRound(cluster, round, keys))
+    await sleep(500)
+  }
+}
+
+/** Adds a sample for each node. */
+async function measureIdle(cluster: Cluster, row: Row): Promise<void> {
+  const earlier = await cluster.usages()
+  await sleep(idleMs)
+  const later = await cluster.usages()
+
+  for (const [index, after] of later.entries()) {
+    const before = earlier[index]!
+    const elapsedMs = after.at - before.at
+    row.add('idle: processor (% of a core)', (100 * (after.cpuMs - before.cpuMs)) / elapsedMs)
+    if (later.length > 1) {
+      row.add('idle: sent (kbit/s)', (8 * (after.sentBytes - before.sentBytes)) / elapsedMs)
+    }
+  }
 }

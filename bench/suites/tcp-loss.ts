@@ -1,60 +1,64 @@
 /** How long real nodes take to converge while the kernel drops packets and TCP retransmits them. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
-import { NamespaceHost } from '../harness/host.ts'
-import { changeAll, group, restMs } from '../harness/measures.ts'
-import type { Question, Suite } from '../harness/suite.ts'
+import { assertFitsMachine, timeRound } from '../harness/measures.ts'
+import { NamespaceHost } from '../harness/namespace-host.ts'
+import { range, sum } from '../harness/numbers.ts'
+import { counted, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
 
-/** Each node is a process. More of them would measure how the machine shares its cores. */
-const nodesMax = 16
+const warmUps = 3
 const rounds = 21
-
-const sizesOf = ({ nodes, keys = 10, lossPercent = [0, 1, 5, 20] }: Question) => ({
-  count: nodes?.[0] ?? 5,
-  keys,
-  lossPercent,
-})
 const rowOf = (percent: number): string => `${percent} % loss`
 
+function withDefaults({ nodes, keys = 10, lossPercent = [0, 1, 5, 20] }: Sizes) {
+  return { nodes: nodes?.[0] ?? 5, keys, lossPercent }
+}
+
 export const tcpLoss: Suite = {
-  title(question) {
-    const { count, keys } = sizesOf(question)
-    return `Each of ${count} nodes changes ${group(keys)} keys at the same moment, ${rounds} times. Loss model: nftables drops IP packets at random in both directions, and TCP retransmits them`
+  title(sizes) {
+    const { nodes, keys } = withDefaults(sizes)
+    return `Each of ${nodes} nodes changes ${counted(keys, 'key')} at the same moment, ${rounds} times. nftables drops IP packets at random in both directions, and TCP retransmits them`
   },
+  network: 'namespaces',
   needs: ['nft'],
-  rows: (question) => sizesOf(question).lossPercent.map(rowOf),
-  isCurve: true,
+  axis: { label: 'packet loss (%)', scale: 'linear' },
+
+  plan(sizes) {
+    const { nodes, lossPercent } = withDefaults(sizes)
+    return { rows: lossPercent.map(rowOf), nodesMax: nodes }
+  },
+
   async run(bench) {
-    const { count, keys, lossPercent } = sizesOf(bench.question)
-    if (count > nodesMax) return bench.leaveOut('tcp-loss', `it runs at most ${nodesMax} nodes`)
-    for (const percent of lossPercent) {
-      const row = rowOf(percent)
-      bench.progress(row)
-      // TCP remembers losses, so each row has new hosts.
-      const hosts = NamespaceHost.several(count)
-      const cluster = new Cluster('Lampfield', bench.lampfield, hosts)
-      try {
-        await cluster.start()
-        await sleep(restMs)
-        for (let round = 0; round < 3; round += 1) await changeAll(cluster, round, keys)
-        for (const host of hosts) host.dropPackets(percent)
-        // Only a row with all its rounds is reported: one without its slowest would look too good.
-        const timesMs: number[] = []
-        for (let round = 3; timesMs.length < rounds; round += 1) {
-          await sleep(300)
-          timesMs.push(await changeAll(cluster, round, keys))
-        }
-        const packets = hosts.map((host) => host.packets)
-        const sum = (what: 'arrived' | 'dropped'): number =>
-          packets.reduce((total, each) => total + each[what], 0)
-        bench.add('time to converge (ms)', row, ...timesMs)
-        bench.add('packets dropped (%)', row, (100 * sum('dropped')) / sum('arrived'))
-        bench.add('suspicions', row, await cluster.total('suspicions'))
-        bench.add('states that disappeared', row, await cluster.total('losses'))
-      } catch (error) {
-        bench.leaveOut(row, (error as Error).message)
-      }
-      await cluster.stop()
+    for (const percent of withDefaults(bench.sizes).lossPercent) {
+      const row = bench.begin(rowOf(percent))
+      await row.attempt(() => measureLoss(bench, row, percent))
     }
   },
+}
+
+async function measureLoss(bench: Bench, row: Row, percent: number): Promise<void> {
+  const { nodes, keys } = withDefaults(bench.sizes)
+  assertFitsMachine(nodes)
+
+  // TCP remembers losses, so each row has new hosts.
+  const hosts = NamespaceHost.several(nodes)
+  await using cluster = new Cluster(bench, hosts)
+  await cluster.start()
+  for (const round of range(warmUps)) await timeRound(cluster, round, keys)
+  for (const host of hosts) host.dropPackets(percent)
+
+  // The times are added together, since a row without its slowest round would look too good.
+  const timesMs: number[] = []
+  for (const round of range(rounds)) {
+    await sleep(300)
+    timesMs.push(await timeRound(cluster, warmUps + round, keys))
+  }
+  row.add('time to converge (ms)', ...timesMs)
+
+  const packets = hosts.map((host) => host.countPackets())
+  const dropped = sum(packets.map((counts) => counts.dropped))
+  const arrived = sum(packets.map((counts) => counts.arrived))
+  row.add('packets dropped (%)', (100 * dropped) / arrived)
+  row.add('suspicions', await cluster.total('suspicions'))
+  row.add('states that disappeared', await cluster.total('droppedStates'))
 }

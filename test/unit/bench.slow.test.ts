@@ -2,10 +2,11 @@
 import { spawn } from 'node:child_process'
 import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { differencesOf } from '../../bench/suites/healing.ts'
-import { withResult } from '../../bench/report/readme.ts'
-import type { Result } from '../../bench/report/report.ts'
+import { plotOf } from '../../bench/report/plots.ts'
+import { withResult } from '../../bench/report/publish.ts'
+import { Result } from '../../bench/report/result.ts'
 import { makeDirectory } from '../support/machine.ts'
 import { read, root } from '../support/manual-pages.ts'
 import { until } from '../support/wait.ts'
@@ -49,104 +50,136 @@ function bench(args: string) {
   return run
 }
 
-const timesOf = ({ figures }: Output['suites'][number]): Record<string, number[]> =>
-  figures['time to converge (ms)'] ?? {}
+const rowsOf = ({ figures }: Output['suites'][number]): string[] =>
+  Object.keys(Object.values(figures)[0] ?? {})
 
-test('by default it measures the convergence of real and of simulated nodes, in the sizes that it is given', async () => {
-  const run = bench('--nodes 2 --keys 5 --loss 0,5 --partition 2')
-  await until(() => run.code !== undefined, 240_000)
-  expect(run).toMatchObject({
-    code: 0,
-    err: expect.stringMatching(/Real nodes[^]*step 1 of 9 [^]*Simulated[^]*step 9 of 9 /),
+/** A wait that is over before its event would give a sample of zero or less. */
+const samplesOf = ({ figures }: Output['suites'][number]): number[] =>
+  Object.values(figures).flatMap((rows) => Object.values(rows).flat())
+
+describe('npm run bench', () => {
+  test('measures real and simulated nodes by default, in the given sizes', async () => {
+    const run = bench('--nodes 2,3 --keys 5 --loss 0,5 --partition 2')
+    await until(() => run.code !== undefined, 240_000)
+    expect(run).toMatchObject({
+      code: 0,
+      err: expect.stringMatching(/Real nodes[^]*step 1 of 11 [^]*Simulated[^]*step 11 of 11 /),
+    })
+    const { suites } = JSON.parse(run.out) as Output
+    expect(Object.fromEntries(suites.map((suite) => [suite.name, rowsOf(suite)]))).toEqual({
+      real: ['2 nodes', '3 nodes'],
+      discovery: [],
+      convergence: ['2 nodes', '3 nodes'],
+      relays: ['0 relays', '1 relay', '3 relays', '5 relays'],
+      loss: ['0 % loss', '5 % loss'],
+      cuts: ['2 s partition'],
+    })
+    expect(Object.keys(suites[0]!.figures)).toEqual([
+      'single change (ms)',
+      'burst (ms)',
+      'after a partition (ms)',
+    ])
+    expect(Math.min(...suites.flatMap(samplesOf))).toBeGreaterThan(0)
+    expect(page().match(/<figure>/g)).toHaveLength(5)
   })
-  const { suites } = JSON.parse(run.out) as Output
-  expect(suites.map((suite) => [suite.network, ...Object.keys(timesOf(suite))])).toEqual([
-    [
-      'loopback',
-      'a single change',
-      'a burst',
-      'after a partition',
-      'after a crash',
-      'a node joins',
-    ],
-    ['simulated', '2 nodes'],
-    ['simulated', '0 % loss', '5 % loss'],
-    ['simulated', '2 s partition'],
-  ])
-  // A wait that is over before its event would give no time, or a negative one.
-  expect(
-    Math.min(...suites.flatMap((suite) => Object.values(timesOf(suite)).flat())),
-  ).toBeGreaterThan(0)
-  expect(page().match(/<svg/g)).toHaveLength(4)
-})
 
-test('it skips a suite that needs namespaces, and Ctrl-C stops a simulation and keeps the rows so far', async () => {
-  // The second row would take minutes.
-  const run = bench('--only tcp-loss --only cuts --nodes 20 --keys 2 --partition 0.1,3600')
-  await until(() => run.err.includes('step 1 of 2 '), 240_000)
-  run.pressCtrlC()
-  await until(() => run.code !== undefined)
-  expect(run.code).toBe(130)
-  const { isComplete, suites } = JSON.parse(run.out) as Output
-  expect(isComplete).toBe(false)
-  expect(suites[0]!.leftOut).toEqual({ 'tcp-loss': expect.stringContaining('network namespaces') })
-  expect(Object.keys(timesOf(suites[1]!))).toEqual(['0.1 s partition'])
-  expect(page()).toContain('<td>0.1 s partition</td>')
-})
+  test('also measures a crash and a join of real nodes if that suite is chosen', async () => {
+    const run = bench('--only real --nodes 2 --keys 5')
+    await until(() => run.code !== undefined, 240_000)
 
-test('a bad size is refused in one line', async () => {
-  const run = bench('--nodes 3,many')
-  await until(() => run.code !== undefined)
-  expect(run).toMatchObject({
-    code: 2,
-    out: '',
-    err: '--nodes is "many": use a whole number from 2 to 200\n',
+    const real = (JSON.parse(run.out) as Output).suites[0]!
+    expect(Object.keys(real.figures).slice(3)).toEqual(['after a crash (ms)', 'a node joins (ms)'])
+    expect(Math.min(...samplesOf(real))).toBeGreaterThan(0)
+  })
+
+  test('skips a suite that needs namespaces, and saves the rows so far after Ctrl-C', async () => {
+    // The second row would take minutes.
+    const run = bench('--only tcp-loss --only cuts --nodes 20 --keys 2 --partition 0.1,3600')
+    await until(() => run.err.includes('step 1 of 2 '), 240_000)
+    run.pressCtrlC()
+    await until(() => run.code !== undefined)
+    expect(run.code).toBe(130)
+    const { isComplete, suites } = JSON.parse(run.out) as Output
+    expect(isComplete).toBe(false)
+    expect(suites[0]!.leftOut).toEqual({
+      'tcp-loss': expect.stringContaining('network namespaces'),
+    })
+    expect(rowsOf(suites[1]!)).toEqual(['0.1 s partition'])
+    expect(page()).toContain('<td>0.1 s partition</td>')
+  })
+
+  test('refuses a bad size in one line', async () => {
+    const run = bench('--nodes 3,many')
+    await until(() => run.code !== undefined)
+    expect(run).toMatchObject({
+      code: 2,
+      out: '',
+      err: '--nodes is "many": use a whole number from 2 to 200\n',
+    })
   })
 })
 
-const resultOf = (name: string, sample = 1): Result => ({
-  name,
-  title: 'A title',
-  network: 'loopback',
-  about: {},
-  isCurve: false,
-  figures: new Map([['time (ms)', new Map([['a row', [sample]]])]]),
-  leftOut: new Map(),
-})
-const emptyPage = ['machine', 'real', 'join']
-  .map((name) => `<!-- ${name} -->\n<!-- /${name} -->\n`)
-  .join('')
+function resultOf(name: string, samples = [1], baseline?: string): Result {
+  const suite = {
+    title: 'A title',
+    network: 'loopback',
+    axis: { label: 'nodes', scale: 'log' },
+  } as const
+  const result = new Result(name, suite, { seed: 1, heartbeatMs: 1000, isQuick: true })
+  for (const row of ['2 nodes', '4 nodes']) {
+    result.add({ name: row, baseline }, 'time (ms)', samples)
+  }
+  return result
+}
+
 const publish = (before: string, result: Result, machine: string): string =>
   withResult(before, result, { machine, load: 1 })
 
-test('a published figure has two significant digits', () => {
-  expect(publish(emptyPage, resultOf('real', 62_594), 'revision a')).toContain('| 63,000 ')
+describe('the published tables', () => {
+  test('round to two significant digits', () => {
+    expect(publish('', resultOf('real', [62_594]), 'revision a')).toContain('| 63,000 ')
+  })
+
+  test('show the median and the spread', () => {
+    expect(publish('', resultOf('real', [9, 1, 2, 4]), 'revision a')).toContain('| 3 (1 to 9) ')
+  })
+
+  test('each state the revision at which they were measured', () => {
+    const one = publish('', resultOf('real'), 'revision a')
+    const both = publish(one, resultOf('join'), 'revision a')
+    const mixed = publish(both, resultOf('join'), 'revision b')
+
+    expect(mixed.match(/^Suite .+/gm)).toEqual([
+      'Suite `real`: revision a, load 1.',
+      'Suite `join`: revision b, load 1.',
+    ])
+  })
 })
 
-test('the page names one revision for all tables only while all are of that revision', () => {
-  const half = publish(emptyPage, resultOf('real'), 'revision a')
-  const old = publish(half, resultOf('join'), 'revision a')
-  expect(old).toContain('All tables: revision a.')
+describe('a plot', () => {
+  test('titles both axes, and marks a logarithmic one', () => {
+    const svg = plotOf(resultOf('real'))
+    expect(svg).toContain('>time (ms)<')
+    expect(svg).toContain('>nodes, log scale<')
+  })
 
-  const mixed = publish(old, resultOf('join'), 'revision b')
-  expect(mixed).not.toContain('All tables')
-  expect(mixed).toContain('- revision a: `real`.\n- revision b: `join`.')
-
-  const renewed = publish(mixed, resultOf('real'), 'revision b')
-  expect(renewed).toContain('All tables: revision b.')
-  expect(renewed).not.toContain('revision a')
+  test('escapes the name of another checkout', () => {
+    expect(plotOf(resultOf('real', [1], '<b>&'))).toContain('&lt;b&gt;&amp;')
+  })
 })
 
-test('a key differs until all nodes show the same value, or none shows it', () => {
-  const moments = differencesOf([
-    [
-      { at: 1, key: 'a', value: 'INUSE' },
-      { at: 4, key: 'a', value: undefined },
-    ],
-    [
-      { at: 2, key: 'a', value: 'INUSE' },
-      { at: 3, key: 'a', value: undefined },
-    ],
-  ])
-  expect(moments.map(({ keys }) => keys)).toEqual([1, 0, 1, 0])
+describe('the timeline of a partition', () => {
+  test('a key differs until all nodes show the same value, or none shows it', () => {
+    const moments = differencesOf([
+      [
+        { at: 1, key: 'a', value: 'INUSE' },
+        { at: 4, key: 'a', value: undefined },
+      ],
+      [
+        { at: 2, key: 'a', value: 'INUSE' },
+        { at: 3, key: 'a', value: undefined },
+      ],
+    ])
+    expect(moments.map(({ keys }) => keys)).toEqual([1, 0, 1, 0])
+  })
 })

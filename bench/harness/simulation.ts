@@ -1,0 +1,145 @@
+/** The real node code on a simulated clock and network. It shows the protocol, not the machine. */
+import { setImmediate } from 'node:timers/promises'
+import type { Node } from 'lampfield'
+import type { VirtualCluster } from 'lampfield/testing'
+import type { Built } from './build.ts'
+import { range, sum } from './numbers.ts'
+import { MeasurementError, type Bench, type Row, type Sizes } from './suite.ts'
+
+const timeoutMs = 120_000
+const resolutionMs = 0.5
+const states = ['INUSE', 'RINGING', 'BUSY'] as const
+
+export const lossModel =
+  'A lost gossip message is repaired by anti-entropy, whereas TCP would retransmit it'
+
+/** One point of a curve. */
+export interface Scenario {
+  readonly nodes: number
+  readonly keys: number
+  readonly lossPercent: number
+  /** Whether two nodes, numbered from 0, can connect. By default all can. */
+  readonly canConnect?: (a: number, b: number) => boolean
+}
+
+/** The scenario of which each curve varies one field. */
+export function scenarioOf({ nodes, keys = 10, lossPercent }: Sizes): Scenario {
+  return { nodes: nodes?.[0] ?? 10, keys, lossPercent: lossPercent?.[0] ?? 0 }
+}
+
+export function describeNetwork(sizes: Sizes): string {
+  const { lossPercent } = scenarioOf(sizes)
+  if (lossPercent === 0) return `A message takes 0.2 to 2.2 ms. Seed ${sizes.seed}`
+  return `${lossPercent} % of the messages are lost. ${lossModel}. Seed ${sizes.seed}`
+}
+
+/** The sum of a node's traffic over some time. */
+interface Traffic {
+  readonly bytes: number
+  /** It is NaN for releases up to 0.6, whose simulated network does not count messages. */
+  readonly messages: number
+}
+
+export class Simulation {
+  /** The values that the nodes have written last, by key. */
+  readonly #written = new Map<string, string>()
+
+  static async start(bench: Bench, scenario: Scenario): Promise<Simulation> {
+    const { nodes, lossPercent, canConnect = () => true } = scenario
+    const built = (await import(bench.lampfield)) as Built
+    const cluster = new built.VirtualCluster({ seed: bench.sizes.seed })
+
+    const servers = await cluster.add(nodes)
+    for (const [a, server] of servers.entries()) {
+      const unreachable = servers.filter((_, b) => b < a && !canConnect(a, b))
+      for (const other of unreachable) cluster.hub.cut(server.name, other.name)
+    }
+
+    await cluster.settle(60_000)
+    await cluster.pass(5000)
+    cluster.hub.loss = lossPercent / 100
+    return new Simulation(cluster, scenario)
+  }
+
+  private constructor(
+    readonly cluster: VirtualCluster,
+    readonly scenario: Scenario,
+  ) {}
+
+  /** A large cluster has one round, because it is slow to simulate and its rounds differ little. */
+  rounds(count: number): number[] {
+    return range(this.scenario.nodes > 30 ? 1 : count)
+  }
+
+  /** Lets this time pass and up to a second more, so that rounds do not align with heartbeats. */
+  async pause(ms: number): Promise<void> {
+    await this.cluster.pass(ms + 1000 * this.cluster.random())
+  }
+
+  /** Each node gives all its keys the value of the round. */
+  writeRound(round: number): void {
+    const value = states[round % states.length]!
+    for (const { node, name } of this.cluster.servers) {
+      for (const number of range(this.scenario.keys)) {
+        const key = `${name}/${number}`
+        void node.set('device_state', key, value)
+        this.#written.set(key, value)
+      }
+    }
+  }
+
+  /** Returns the time until all nodes show all that was written. */
+  async converge(): Promise<number> {
+    const written = [...this.#written]
+    const isBehind = (node: Node): boolean =>
+      written.some(([key, value]) => node.get('device_state', key) !== value)
+
+    let behind = this.cluster.servers.map(({ node }) => node)
+    const hasConverged = (): boolean => {
+      behind = behind.filter(isBehind)
+      return behind.length === 0
+    }
+    const elapsedMs = await this.cluster.until(hasConverged, timeoutMs, resolutionMs)
+
+    // Simulated time never returns to the event loop, where this process learns that it must exit.
+    await setImmediate()
+    if (elapsedMs === undefined) {
+      throw new MeasurementError(`the nodes did not converge within ${timeoutMs / 1000} s`)
+    }
+    return elapsedMs
+  }
+
+  /** Returns what the average node receives during the work. */
+  async trafficDuring(work: () => Promise<unknown>): Promise<Traffic> {
+    const bytesBefore = this.#mean('bytes_in')
+    const messagesBefore = this.#mean('messages_in')
+    await work()
+
+    return {
+      bytes: this.#mean('bytes_in') - bytesBefore,
+      messages: this.#mean('messages_in') - messagesBefore,
+    }
+  }
+
+  /** Adds the time to converge from now, and the traffic of that time. */
+  async measureConvergence(row: Row): Promise<void> {
+    const { bytes } = await this.trafficDuring(async () => {
+      row.add('time to converge (ms)', await this.converge())
+    })
+    row.add('received by each node (kB)', bytes / 1000)
+  }
+
+  /** Measures rounds in which all nodes write at the same moment. */
+  async measureRounds(row: Row, count: number): Promise<void> {
+    for (const round of this.rounds(count)) {
+      if (round > 0) await this.pause(1000)
+      this.writeRound(round)
+      await this.measureConvergence(row)
+    }
+  }
+
+  #mean(counter: string): number {
+    const { servers } = this.cluster
+    return sum(servers.map(({ node }) => node.stats()[counter] ?? Number.NaN)) / servers.length
+  }
+}

@@ -1,0 +1,98 @@
+/** Records what a participant shows, and when. */
+import { now } from '../time.ts'
+
+/** The families of numbered keys. */
+export const prefixes = { burst: 'Burst/', round: 'Round/', transient: 'Call/' } as const
+
+/** A participant began to show a value, or dropped the key. */
+export interface Observation {
+  readonly at: number
+  readonly key: string
+  readonly value: string | undefined
+}
+
+interface Waiter {
+  isMet(): boolean
+  resolve(at: number): void
+}
+
+export class Observer {
+  readonly counts = { droppedStates: 0, suspicions: 0 }
+
+  readonly #latest = new Map<string, Observation>()
+  /** One byte for each key of a burst, so that the heap holds only what the product needs. */
+  readonly #isBurstKeySeen = new Uint8Array(1_000_000)
+  #burstKeys = 0
+  readonly #roundKeysByValue = new Map<string | undefined, number>()
+  readonly #waiters = new Set<Waiter>()
+  #recording: Observation[] | undefined
+
+  onValue(key: string, value: string | undefined): void {
+    if (key.startsWith(prefixes.transient)) return
+    if (key === 'Suspicion') this.counts.suspicions += 1
+    if (value === undefined) this.counts.droppedStates += 1
+
+    if (key.startsWith(prefixes.burst)) this.#countBurstKey(key)
+    else this.#store({ at: now(), key, value })
+
+    for (const waiter of this.#waiters) {
+      if (!waiter.isMet()) continue
+      this.#waiters.delete(waiter)
+      waiter.resolve(now())
+    }
+  }
+
+  /** Resolves with the time at which the key got this value, which can be in the past. */
+  async untilValue(key: string, value: string | undefined): Promise<number> {
+    const metAt = await this.#until(() => this.#latest.get(key)?.value === value)
+    return this.#latest.get(key)?.at ?? metAt
+  }
+
+  /** Waits until at least this many keys of bursts have been seen. */
+  untilBurst(keys: number): Promise<number> {
+    return this.#until(() => this.#burstKeys >= keys)
+  }
+
+  /** Waits until exactly this many keys of rounds have the value. */
+  untilRound(value: string, keys: number): Promise<number> {
+    return this.#until(() => this.#roundKeysByValue.get(value) === keys)
+  }
+
+  /** Only the keys of rounds are recorded. */
+  startRecording(): void {
+    this.#recording = []
+  }
+
+  stopRecording(): Observation[] {
+    const observations = this.#recording ?? []
+    this.#recording = undefined
+    return observations
+  }
+
+  #countBurstKey(key: string): void {
+    const number = Number(key.slice(prefixes.burst.length))
+    if (this.#isBurstKeySeen[number] === 1) return
+
+    this.#isBurstKeySeen[number] = 1
+    this.#burstKeys += 1
+  }
+
+  #store(observation: Observation): void {
+    const { key, value } = observation
+    const before = this.#latest.get(key)?.value
+    if (value === before) return
+
+    this.#latest.set(key, observation)
+    if (!key.startsWith(prefixes.round)) return
+
+    const counts = this.#roundKeysByValue
+    counts.set(before, (counts.get(before) ?? 0) - 1)
+    counts.set(value, (counts.get(value) ?? 0) + 1)
+    this.#recording?.push(observation)
+  }
+
+  #until(isMet: () => boolean): Promise<number> {
+    if (isMet()) return Promise.resolve(now())
+    return new Promise((resolve) => this.#waiters.add({ isMet, resolve }))
+  }
+}

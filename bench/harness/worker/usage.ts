@@ -1,0 +1,35 @@
+/** The kernel's counters of this process and of its network namespace. */
+import { readFileSync } from 'node:fs'
+import { sum } from '../numbers.ts'
+import { now } from '../time.ts'
+
+export interface KernelUsage {
+  readonly at: number
+  readonly cpuMs: number
+  /** The bytes that all network interfaces have sent, with all headers. */
+  readonly sentBytes: number
+  readonly acceptedConnections: number
+  readonly openConnections: number
+}
+
+/** The column of `/proc/net/dev`, counted after the name of the interface. */
+const sentBytesColumn = 8
+
+export function readUsage(): KernelUsage {
+  const { user, system } = process.cpuUsage()
+  const interfaces = readRows('/proc/net/dev', /(?<=:).+/g)
+  const [names = [], values = []] = readRows('/proc/net/snmp', /(?<=^Tcp:).+/gm)
+
+  return {
+    at: now(),
+    cpuMs: (user + system) / 1000,
+    sentBytes: sum(interfaces.map((columns) => Number(columns[sentBytesColumn]))),
+    acceptedConnections: Number(values[names.indexOf('PassiveOpens')]),
+    openConnections: Number(values[names.indexOf('CurrEstab')]),
+  }
+}
+
+function readRows(file: string, row: RegExp): string[][] {
+  const lines = readFileSync(file, 'latin1').match(row) ?? []
+  return lines.map((line) => line.trim().split(/\s+/))
+}

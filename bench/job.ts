@@ -1,0 +1,87 @@
+/**
+ * A job is one run of one suite on one build. It has its own process, `runner.ts`, so that Ctrl-C
+ * need not wait for it and nothing that it starts outlives it.
+ */
+import { spawn, spawnSync } from 'node:child_process'
+import { join } from 'node:path'
+import { killGroup } from './harness/processes.ts'
+import type { Sizes, Suite, Timeline } from './harness/suite.ts'
+import { suites } from './suites.ts'
+
+export interface Job {
+  readonly suite: string
+  readonly lampfield: string
+  readonly products: readonly string[]
+  readonly sizes: Sizes
+}
+
+export type JobEvent =
+  | { readonly kind: 'begin'; readonly row: string }
+  | {
+      readonly kind: 'samples'
+      readonly row: string
+      readonly measure: string
+      readonly samples: readonly number[]
+    }
+  | { readonly kind: 'timeline'; readonly timeline: Timeline }
+  | { readonly kind: 'left out'; readonly what: string; readonly reason: string }
+
+export type Outcome =
+  | { readonly kind: 'done' }
+  | { readonly kind: 'failed'; readonly reason: string }
+
+/** The kernel removes all processes, networks and mounts of these namespaces with the runner. */
+const unshare = [
+  'unshare',
+  ...(process.getuid?.() === 0 ? [] : ['--map-root-user']),
+  ...'--mount --net --pid --fork --kill-child --mount-proc'.split(' '),
+]
+
+/** Only root has the network tools on its path. */
+const env = { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin:/sbin` }
+
+/** Returns undefined if this machine can run the suite. */
+export function reasonToSkip({ network, needs = [] }: Suite): string | undefined {
+  if (network !== 'namespaces') return undefined
+  if (!succeeds([...unshare, 'ip', 'link', 'add', 'switch', 'type', 'bridge'])) {
+    return 'it needs Linux network namespaces: unshare, ip, and root or user namespaces'
+  }
+
+  const isMissing = (command: string): boolean =>
+    !succeeds(['sh', '-c', 'command -v "$0"', command])
+  const missing = ['openssl', ...needs].filter(isMissing)
+  return missing.length > 0 ? `it needs ${missing.join(' and ')}` : undefined
+}
+
+export async function runJob(job: Job, onEvent: (event: JobEvent) => void): Promise<Outcome> {
+  const node = [process.execPath, '--import', 'tsx', join(import.meta.dirname, 'runner.ts')]
+  const [command, ...args] =
+    suites[job.suite]!.network === 'namespaces' ? [...unshare, ...node] : node
+  const runner = spawn(command!, args, {
+    stdio: ['ignore', process.stderr, process.stderr, 'ipc'],
+    detached: true,
+    env,
+  })
+
+  const kill = (): void => killGroup(runner)
+  process.prependListener('exit', kill)
+  runner.send(job)
+
+  const outcome = await new Promise<Outcome>((resolve) => {
+    runner.on('message', (message: JobEvent | Outcome) => {
+      if (message.kind === 'done' || message.kind === 'failed') resolve(message)
+      else onEvent(message)
+    })
+    runner.on('exit', (code, signal) => {
+      resolve({ kind: 'failed', reason: `its process exited with ${signal ?? code}` })
+    })
+  })
+
+  kill()
+  process.off('exit', kill)
+  return outcome
+}
+
+function succeeds([command, ...args]: readonly string[]): boolean {
+  return spawnSync(command!, args, { env }).status === 0
+}

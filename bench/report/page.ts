@@ -1,0 +1,54 @@
+/** The results of a run as one HTML file, which needs no other file and runs no script. */
+import { plotOf } from './plots.ts'
+import type { Result } from './result.ts'
+import { cellsOf, headOf } from './table.ts'
+
+const legend =
+  'A cell has the median, and the spread in brackets. A plot has a dot for the median, and a bar for the spread.'
+
+export function pageOf(results: readonly Result[], machine: string): string {
+  return `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width">
+<title>Lampfield bench</title>
+<style>
+:root { color-scheme: light dark; font-family: sans-serif; line-height: 1.4 }
+body { max-width: 60rem; margin: 2rem auto; padding: 0 1rem }
+table { border-collapse: collapse; margin-bottom: 1rem }
+th, td { padding: 0.2rem 1.5rem 0.2rem 0; border-bottom: 1px solid #8884; text-align: left }
+figure { margin: 0 }
+figure > svg { max-width: 100%; height: auto }
+</style>
+<h1>Lampfield bench</h1>
+${element('p', `${machine}. ${legend}`)}
+${results.map(sectionOf).join('\n')}
+</html>
+`
+}
+
+function sectionOf(result: Result): string {
+  const figures = result.isEmpty ? [] : [tableOf(result), `<figure>${plotOf(result)}</figure>`]
+  return [
+    element('h2', result.name),
+    element('p', `${result.title}.`),
+    ...figures,
+    ...result.omissions.map((message) => element('p', message)),
+  ].join('\n')
+}
+
+function tableOf(result: Result): string {
+  const head = rowOf('th', headOf(result))
+  const body = result.rows.map((row) => rowOf('td', cellsOf(result, row)))
+  return ['<table>', head, ...body, '</table>'].join('\n')
+}
+
+function rowOf(tag: 'th' | 'td', cells: readonly string[]): string {
+  return `<tr>${cells.map((cell) => element(tag, cell)).join('')}</tr>`
+}
+
+/** The content is escaped, because a row can have the name of a directory. */
+function element(tag: string, content: string): string {
+  const escaped = content.replaceAll(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`)
+  return `<${tag}>${escaped}</${tag}>`
+}

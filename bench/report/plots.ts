@@ -1,0 +1,190 @@
+/** Draws a result with Observable Plot. A dot is a median, and its bar is the spread. */
+import * as Plot from '@observablehq/plot'
+import { parseHTML } from 'linkedom'
+import type { Axis, Timeline } from '../harness/suite.ts'
+import { labelOf, type Result, type RowId } from './result.ts'
+import { format, summarise, type Summary } from './statistics.ts'
+
+const width = 900
+const fontSize = 13
+const blue = '#3b82f6'
+const orange = '#d97706'
+
+/** A figure has its own background, since the theme of a page can differ from the browser's. */
+const theme = `.figure { color: #1f2328; background: #fff }
+@media (prefers-color-scheme: dark) { .figure { color: #e6edf3; background: #0d1117 } }`
+
+const titledX = { labelAnchor: 'center', labelArrow: 'none', labelOffset: 40 } as const
+const titledY = { labelArrow: 'none', grid: true, nice: 5, ticks: 5 } as const
+const spreadBar = { stroke: colourOf, strokeWidth: 7, strokeOpacity: 0.5 }
+
+type Point = RowId & Summary
+type Panel = Plot.PlotOptions & { readonly height: number }
+
+interface HorizontalAxis {
+  readonly scale: Plot.ScaleOptions
+  readonly mark: Plot.Markish
+}
+
+/** Returns an SVG document with a panel for each measure. */
+export function plotOf(result: Result): string {
+  const {
+    timeline,
+    measures,
+    suite: { axis },
+  } = result
+  if (timeline !== undefined) return figureOf([timelinePanel(timeline)], 1)
+
+  const isCurve = axis !== undefined && result.rows.length > 1
+  const labelLength = Math.max(...result.rows.map((row) => labelOf(row).length))
+  const panels = measures.map((measure) => {
+    const points = pointsOf(result, measure)
+    return isCurve ? curvePanel(measure, points, axis) : rowsPanel(measure, points, labelLength)
+  })
+  const curveColumns = [1, 2, 4].includes(panels.length) ? 2 : 3
+  return figureOf(panels, isCurve ? curveColumns : 1)
+}
+
+function pointsOf({ rows }: Result, measure: string): Point[] {
+  return rows.flatMap(({ samples, ...id }) => {
+    const values = samples.get(measure) ?? []
+    return values.length === 0 ? [] : [{ ...id, ...summarise(values) }]
+  })
+}
+
+function curvePanel(measure: string, points: readonly Point[], axis: Axis): Panel {
+  const x = ({ name }: Point): number => Number.parseFloat(name)
+  const baseline = points.find((point) => point.baseline !== undefined)?.baseline
+  const legend = baseline === undefined ? [] : [`● ${baseline}`]
+  const horizontal =
+    axis.scale === 'log' ? logAxis(axis.label, points.map(x)) : linearAxis(axis.label)
+
+  return {
+    height: 260,
+    marginTop: 36,
+    marginLeft: 54,
+    x: { ...horizontal.scale, inset: 12 },
+    y: { ...titledY, label: measure, domain: domainFromZero(points) },
+    marks: [
+      horizontal.mark,
+      Plot.frame({ anchor: 'left' }),
+      Plot.ruleY([0]),
+      Plot.ruleX(points, { x, y1: 'low', y2: 'high', ...spreadBar }),
+      Plot.line(points, { x, y: 'median', stroke: colourOf, sort: x }),
+      Plot.dot(points, { x, y: 'median', fill: colourOf, r: 4 }),
+      Plot.text(legend, { frameAnchor: 'top-left', dx: 8, fill: orange }),
+    ],
+  }
+}
+
+/** A line for each row of the table. Values that differ widely get a logarithmic scale. */
+function rowsPanel(measure: string, points: readonly Point[], labelLength: number): Panel {
+  const lowest = Math.min(...points.map(({ low }) => low))
+  const highest = Math.max(...points.map(({ high }) => high))
+  const isWide = lowest > 0 && highest > 50 * lowest
+  const horizontal = isWide
+    ? logAxis(measure, decadesAround(lowest, highest))
+    : linearAxis(measure, domainFromZero(points))
+  const text = ({ median }: Point): string => format(median)
+
+  return {
+    height: 70 + 22 * points.length,
+    marginTop: 16,
+    marginLeft: 20 + 0.6 * fontSize * labelLength,
+    marginRight: 70,
+    x: { ...horizontal.scale, grid: true },
+    y: { domain: points.map(labelOf), label: null },
+    marks: [
+      horizontal.mark,
+      Plot.frame({ anchor: 'left' }),
+      Plot.frame({ anchor: 'bottom' }),
+      Plot.ruleY(points, { y: labelOf, x1: 'low', x2: 'high', ...spreadBar }),
+      Plot.dot(points, { y: labelOf, x: 'median', fill: colourOf, r: 4 }),
+      Plot.text(points, { y: labelOf, x: 'high', text, textAnchor: 'start', dx: 9 }),
+    ],
+  }
+}
+
+function timelinePanel({ title, moments, partitionedAt, healedAt, convergedAt }: Timeline): Panel {
+  const secondsOf = (at: number): number => (at - moments[0]!.at) / 1000
+  const steps = moments.map(({ at, keys }) => [secondsOf(at), keys])
+  const partition = { x1: secondsOf(partitionedAt), x2: secondsOf(healedAt) }
+  const peak = moments.reduce((most, moment) => (moment.keys > most.keys ? moment : most))
+
+  const note = (text: string, at: number, dy: number): Plot.Markish =>
+    Plot.text([text], { x: secondsOf(at), frameAnchor: 'top-left', dx: 8, dy })
+
+  return {
+    height: 310,
+    marginTop: 36,
+    marginLeft: 54,
+    x: { ...titledX, label: 'time (s)' },
+    y: { ...titledY, label: `keys that differ between ${title}`, insetTop: 28 },
+    marks: [
+      Plot.rect([partition], { x1: 'x1', x2: 'x2', fill: orange, fillOpacity: 0.15 }),
+      Plot.frame({ anchor: 'left' }),
+      Plot.ruleY([0]),
+      Plot.line(steps, { curve: 'step-after', stroke: blue, strokeWidth: 2 }),
+      note('network partition', partitionedAt, 8),
+      note('states dropped', peak.at, 40),
+      note(`converged after ${format(convergedAt - healedAt)} ms`, healedAt, 8),
+    ],
+  }
+}
+
+function colourOf({ baseline }: Point): string {
+  return baseline === undefined ? blue : orange
+}
+
+function domainFromZero(points: readonly Point[]): [number, number] {
+  const highest = Math.max(...points.map(({ high }) => high))
+  return [0, highest > 0 ? highest : 1]
+}
+
+function linearAxis(label: string, domain?: readonly number[]): HorizontalAxis {
+  return { scale: { domain, ticks: 5 }, mark: Plot.axisX({ ...titledX, label, ticks: 5 }) }
+}
+
+/** With `tickFormat` in place of `text`, Plot would leave ticks such as 60 without a label. */
+function logAxis(label: string, values: readonly number[]): HorizontalAxis {
+  const ticks = [...new Set(values)]
+  const text = (tick: number): string => tick.toLocaleString('en')
+  return {
+    scale: { type: 'log', domain: [Math.min(...ticks), Math.max(...ticks)], ticks },
+    mark: Plot.axisX(ticks, { ...titledX, label: `${label}, log scale`, text }),
+  }
+}
+
+function decadesAround(lowest: number, highest: number): number[] {
+  const first = Math.floor(Math.log10(lowest))
+  const last = Math.ceil(Math.log10(highest))
+  return Array.from({ length: last - first + 1 }, (_, index) => 10 ** (first + index))
+}
+
+/** Plot's facets share their scales, so panels with different units are placed here. */
+function figureOf(panels: readonly Panel[], columns: number): string {
+  const { document } = parseHTML('<html></html>')
+  const common = {
+    document,
+    width: width / columns,
+    marginBottom: 50,
+    style: { fontSize: `${fontSize}px` },
+  }
+  const groups: string[] = []
+  let height = 0
+
+  for (let first = 0; first < panels.length; first += columns) {
+    const line = panels.slice(first, first + columns)
+    for (const [column, panel] of line.entries()) {
+      const { outerHTML } = Plot.plot({ ...common, ...panel })
+      groups.push(`<g transform="translate(${column * common.width} ${height})">${outerHTML}</g>`)
+    }
+    height += Math.max(...line.map((panel) => panel.height))
+  }
+
+  return `<svg xmlns="http://www.w3.org/2000/svg" class="figure" width="${width}" height="${height}" viewBox="-8 -8 ${width + 16} ${height + 16}">
+<style>${theme}</style>
+${groups.join('\n')}
+</svg>
+`
+}

@@ -1,0 +1,57 @@
+/** Writes a result into the pages of the repository, for `--readme`. */
+import { execFileSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { plotOf } from './plots.ts'
+import { MissingFigureError, quotations } from './quotations.ts'
+import type { Result } from './result.ts'
+import { withSection } from './sections.ts'
+import { format } from './statistics.ts'
+import { markdownOf } from './table.ts'
+
+export const tablesFile = 'bench/measurements.md'
+
+export interface Conditions {
+  /** The processor, the version of Node.js and the revision. */
+  readonly machine: string
+  readonly load: number
+}
+
+/** Returns a message for each page whose quotation could not be updated. */
+export function publish(result: Result, conditions: Conditions): string[] {
+  if (hasPublishedPlot(result)) writeFileSync(`bench/plots/${result.name}.svg`, plotOf(result))
+
+  const tables = withResult(readFileSync(tablesFile, 'utf8'), result, conditions)
+  writeFileSync(tablesFile, tables)
+
+  const warnings: string[] = []
+  for (const [file, quote] of Object.entries(quotations)) {
+    try {
+      writeFileSync(file, withSection(readFileSync(file, 'utf8'), 'bench', [quote(tables)]))
+    } catch (error) {
+      if (!(error instanceof MissingFigureError)) throw error
+      warnings.push(`${file} is not updated, because ${error.message}.`)
+    }
+  }
+
+  execFileSync('npx', ['oxfmt', tablesFile, ...Object.keys(quotations)])
+  return warnings
+}
+
+export function withResult(page: string, result: Result, { machine, load }: Conditions): string {
+  const { name, title, suite } = result
+  const conditions = suite.network === 'simulated' ? machine : `${machine}, load ${format(load)}`
+  const plot = hasPublishedPlot(result) ? [`![Plot of the suite ${name}](plots/${name}.svg)`] : []
+
+  return withSection(page, name, [
+    `${title}.`,
+    markdownOf(result),
+    `Suite \`${name}\`: ${conditions}.`,
+    ...plot,
+    ...result.omissions,
+  ])
+}
+
+/** The other tables are too small to gain from a plot. */
+function hasPublishedPlot({ suite, timeline }: Result): boolean {
+  return suite.axis !== undefined || suite.products !== undefined || timeline !== undefined
+}

@@ -1,0 +1,82 @@
+import type { Network, Sizes, Suite, Timeline } from '../harness/suite.ts'
+
+const networkTitles: Readonly<Record<Network, string>> = {
+  simulated: 'Simulated clock and network',
+  loopback: 'Real nodes on loopback',
+  namespaces: 'Real, in network namespaces',
+}
+
+export interface RowId {
+  readonly name: string
+  /** The source that `--against` gave, if the row was measured with it. */
+  readonly baseline?: string | undefined
+}
+
+export interface ResultRow extends RowId {
+  /** The samples by measure. */
+  readonly samples: Map<string, number[]>
+}
+
+export function labelOf({ name, baseline }: RowId): string {
+  return baseline === undefined ? name : `${name} (${baseline})`
+}
+
+/** The samples of one suite, from all rounds and builds. */
+export class Result {
+  readonly title: string
+  /** The reasons, by what could not be measured. */
+  readonly leftOut = new Map<string, string>()
+  timeline: Timeline | undefined
+
+  readonly #rows = new Map<string, ResultRow>()
+
+  constructor(
+    readonly name: string,
+    readonly suite: Omit<Suite, 'run'>,
+    sizes: Sizes,
+  ) {
+    const title = typeof suite.title === 'string' ? suite.title : suite.title(sizes)
+    this.title = `${networkTitles[suite.network]}. ${title}`
+  }
+
+  get rows(): ResultRow[] {
+    return [...this.#rows.values()]
+  }
+
+  get measures(): string[] {
+    return [...new Set(this.rows.flatMap(({ samples }) => [...samples.keys()]))]
+  }
+
+  get isEmpty(): boolean {
+    return this.#rows.size === 0
+  }
+
+  /** A message for each thing that was left out. */
+  get omissions(): string[] {
+    return [...this.leftOut].map(([what, reason]) => `Left out: ${what}, because ${reason}.`)
+  }
+
+  find(id: RowId): ResultRow | undefined {
+    return this.#rows.get(labelOf(id))
+  }
+
+  add(id: RowId, measure: string, samples: readonly number[]): void {
+    const row = this.find(id) ?? { ...id, samples: new Map<string, number[]>() }
+    const earlier = row.samples.get(measure) ?? []
+    row.samples.set(measure, [...earlier, ...samples])
+    this.#rows.set(labelOf(id), row)
+  }
+
+  toJSON(): object {
+    const columnOf = (measure: string): object =>
+      Object.fromEntries(this.rows.map((row) => [labelOf(row), row.samples.get(measure)]))
+
+    return {
+      name: this.name,
+      title: this.title,
+      network: this.suite.network,
+      figures: Object.fromEntries(this.measures.map((measure) => [measure, columnOf(measure)])),
+      leftOut: Object.fromEntries(this.leftOut),
+    }
+  }
+}

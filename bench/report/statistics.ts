@@ -1,0 +1,18 @@
+/** `low` and `high` are the 5th and 95th percentiles. Below 20 samples, those are the extremes. */
+export interface Summary {
+  readonly low: number
+  readonly median: number
+  readonly high: number
+}
+
+export function summarise(samples: readonly number[]): Summary {
+  const sorted = samples.toSorted((a, b) => a - b)
+  const quantile = (part: number): number => sorted[Math.floor(sorted.length * part)]!
+  const lowerMiddle = sorted[Math.floor((sorted.length - 1) / 2)]!
+  return { low: quantile(0.05), median: (lowerMiddle + quantile(0.5)) / 2, high: quantile(0.95) }
+}
+
+/** Rounds to two significant digits, because a third would differ from run to run. */
+export function format(value: number): string {
+  return value.toLocaleString('en', { maximumSignificantDigits: 2 })
+}

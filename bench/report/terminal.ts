@@ -1,0 +1,58 @@
+import { labelOf, type Result, type RowId } from './result.ts'
+import { cellsOf, headOf, pad } from './table.ts'
+
+/** A cell such as "1,600 (1,200 to 1,600)" fits, although later rows are still unknown. */
+const cellWidth = 22
+const eraseLine = process.stderr.isTTY ? '\r\u001B[K' : ''
+
+/** Prints the progress of a run, and its tables row by row. */
+export class Terminal {
+  #lastHead = ''
+
+  constructor(
+    readonly output: NodeJS.WritableStream,
+    readonly stepCount: number,
+  ) {}
+
+  print(text: string): void {
+    process.stderr.write(eraseLine)
+    this.output.write(`${text}\n`)
+  }
+
+  printTitle({ title }: Result): void {
+    this.#lastHead = ''
+    this.print(`\n${title}.\n`)
+  }
+
+  /** On a terminal, the last line shows what is running, until the next output replaces it. */
+  showProgress(step: number, { name, suite }: Result, row: RowId): void {
+    const { stderr } = process
+    const line = `${this.#stepLabel(step)}, ${name}: ${labelOf(row)}`
+
+    if (stderr.isTTY) stderr.write(eraseLine + line.slice(0, stderr.columns - 1))
+    else if (suite.plan === undefined) stderr.write(`${line}\n`)
+  }
+
+  /** Prints a row if it has samples, after the head of its table if that is new. */
+  printRow(step: number, result: Result, id: RowId, labelWidth: number): void {
+    const row = result.find(id)
+    if (row === undefined) return
+
+    const titles = headOf(result)
+    const widths = [
+      this.#stepLabel(this.stepCount).length,
+      labelWidth,
+      ...titles.slice(1).map(({ length }) => Math.max(length, cellWidth)),
+    ]
+    const lineOf = (cells: readonly string[]): string => pad(cells, widths).join('  ').trimEnd()
+
+    const head = lineOf(['', ...titles])
+    if (head !== this.#lastHead) this.print(head)
+    this.#lastHead = head
+    this.print(lineOf([this.#stepLabel(step), ...cellsOf(result, row)]))
+  }
+
+  #stepLabel(step: number): string {
+    return `step ${step} of ${this.stepCount}`
+  }
+}

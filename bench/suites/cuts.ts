@@ -1,0 +1,52 @@
+/** Whether a longer network partition takes longer to heal. */
+import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
+import { counted, type Sizes, type Suite } from '../harness/suite.ts'
+
+const writeIntervalSeconds = 10
+const rowOf = (seconds: number): string => `${seconds} s partition`
+
+function durationsOf({ partitionSeconds, isQuick }: Sizes): readonly number[] {
+  return partitionSeconds ?? (isQuick ? [1, 10, 60] : [1, 10, 60, 600])
+}
+
+export const cuts: Suite = {
+  title(sizes) {
+    const { nodes, keys } = scenarioOf(sizes)
+    return `A network partition splits ${nodes} nodes in half, and each changes ${counted(keys, 'key')} every ${writeIntervalSeconds} s. Times are from its end. ${describeNetwork(sizes)}`
+  },
+  network: 'simulated',
+  axis: { label: 'duration of the partition (s)', scale: 'log' },
+  plan: (sizes) => ({ rows: durationsOf(sizes).map(rowOf), nodesMax: scenarioOf(sizes).nodes }),
+
+  async run(bench) {
+    for (const seconds of durationsOf(bench.sizes)) {
+      const row = bench.begin(rowOf(seconds))
+      const simulation = await Simulation.start(bench, scenarioOf(bench.sizes))
+
+      await row.attempt(async () => {
+        for (const round of simulation.rounds(bench.sizes.isQuick ? 3 : 5)) {
+          if (round > 0) await simulation.pause(10_000)
+          await writeDuringPartition(simulation, round, seconds)
+          await simulation.measureConvergence(row)
+        }
+      })
+    }
+  },
+}
+
+async function writeDuringPartition(
+  simulation: Simulation,
+  round: number,
+  seconds: number,
+): Promise<void> {
+  const { cluster } = simulation
+  const half = cluster.servers.slice(0, cluster.servers.length / 2)
+  cluster.hub.partition(half.map(({ name }) => name))
+
+  // The last value differs from that of the round before, so an old copy cannot pass for a new one.
+  for (let left = seconds; left > 0; left -= writeIntervalSeconds) {
+    simulation.writeRound(round + Math.ceil(left / writeIntervalSeconds))
+    await cluster.pass(1000 * Math.min(writeIntervalSeconds, left))
+  }
+  cluster.hub.heal()
+}

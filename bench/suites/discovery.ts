@@ -1,0 +1,54 @@
+/** How long mDNS takes to find a cluster. The namespaces keep its multicast on this machine. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Cluster } from '../harness/cluster.ts'
+import { assertFitsMachine } from '../harness/measures.ts'
+import { NamespaceHost } from '../harness/namespace-host.ts'
+import {
+  counted,
+  planOfClusters,
+  type Bench,
+  type Row,
+  type Sizes,
+  type Suite,
+} from '../harness/suite.ts'
+
+function countsOf({ nodes, isQuick }: Sizes): readonly number[] {
+  return nodes ?? (isQuick ? [3] : [2, 4, 8])
+}
+
+export const discovery: Suite = {
+  title:
+    'The last node of a cluster starts without any address, and finds the others by mDNS. Times are from its start',
+  network: 'namespaces',
+  axis: { label: 'nodes', scale: 'log' },
+  plan: (sizes) => planOfClusters(countsOf(sizes)),
+
+  async run(bench) {
+    for (const count of countsOf(bench.sizes)) {
+      const row = bench.begin(counted(count, 'node'))
+      await row.attempt(() => measureCluster(bench, row, count))
+    }
+  },
+}
+
+async function measureCluster(bench: Bench, row: Row, count: number): Promise<void> {
+  assertFitsMachine(count)
+  const members = count - 1
+  const samples = bench.sizes.isQuick ? 2 : 4
+  const hosts = NamespaceHost.several(members + samples)
+  await using cluster = new Cluster(bench, hosts, { mdns: true })
+  await cluster.start(hosts.slice(0, members))
+
+  // Each sample has a new host, because the members would dial a known address without mDNS.
+  for (const newcomer of hosts.slice(members)) {
+    const startedAt = await cluster.join(newcomer)
+    const listeningAt = await cluster.untilValue('Started', 'INUSE', [newcomer])
+    const completeAt = await cluster.untilSeesOthers(newcomer)
+    row.add('it listens (ms)', listeningAt - startedAt)
+    row.add('it has found all others (ms)', completeAt - startedAt)
+
+    newcomer.kill()
+    // A member answers at most one query a second.
+    if (newcomer !== cluster.last) await sleep(1000)
+  }
+}

@@ -1,0 +1,20 @@
+import { Cluster } from '../harness/cluster.ts'
+import { Bursts } from '../harness/measures.ts'
+import { NamespaceHost } from '../harness/namespace-host.ts'
+import { counted, type Suite } from '../harness/suite.ts'
+
+export const throughput: Suite = {
+  title: 'One node changes distinct keys as fast as it can, until all of 3 nodes show them',
+  network: 'namespaces',
+
+  async run(bench) {
+    await using cluster = new Cluster(bench, NamespaceHost.several(3))
+    await cluster.start()
+
+    const bursts = new Bursts(cluster)
+    for (const keys of [1000, 20_000, 20_000, 20_000]) {
+      const row = bench.begin(counted(keys, 'key'))
+      row.add('changes per second', (1000 * keys) / (await bursts.time(keys)))
+    }
+  },
+}
