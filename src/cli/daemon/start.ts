@@ -61,6 +61,7 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
   const logger = createLogger(configuration.settings.general, terminal)
   const service = new Service(configuration, logger, version)
   const stopping = new AbortController()
+  let deadline: NodeJS.Timeout | undefined
   const exitAtDeadline = (): void => {
     logger.error(`the stop took ${stopMaxMs / 1000} s, and cut off ${service.step}`)
     process.exit(1)
@@ -69,7 +70,7 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
     // The second Ctrl-C does not wait.
     if (stopping.signal.aborted) process.exit(1)
     stopping.abort(signal)
-    setTimeout(exitAtDeadline, stopMaxMs).unref()
+    deadline = setTimeout(exitAtDeadline, stopMaxMs).unref()
   }
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGUSR2', stop)
   // In a terminal it means that the window was closed.
@@ -91,6 +92,7 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
   } finally {
     // systemd sends SIGUSR2 for a restart.
     await service.stop(stopping.signal.reason === 'SIGUSR2')
+    clearTimeout(deadline)
   }
 }
 
@@ -274,7 +276,6 @@ class Service {
 
     this.step = 'the last messages to other servers, or the last write to the disk'
     await this.#node.stop({ returnMs, handOverMs: isRestart ? 0 : handOverMs })
-    this.step = 'a pending DNS lookup or other system call'
   }
 
   /** Applies what can change while the node runs. Nothing changes if there are faults. */
