@@ -130,8 +130,15 @@ export type Log = Readonly<
   Record<LogLevel, (message: string, fields?: Readonly<Record<string, unknown>>) => void>
 >
 
-/** The default of the library. */
+/** A log that discards every line. */
 export const silentLog: Log = { error() {}, warn() {}, info() {}, debug() {} }
+
+/** The default of the library. A node logs only bugs as errors, and those must leave a trace. */
+export const defaultLog: Log = {
+  ...silentLog,
+  error: (message, fields) =>
+    process.emitWarning(message, { detail: String(fields?.['stack'] ?? '') }),
+}
 
 /**
  * A node logs from timers and sockets, where an error would end the process. A line that cannot be

@@ -1,8 +1,12 @@
 /**
  * How the parts of the engine tell it what has happened, and hand it long work. Both wait until the
  * part has returned, so no part is entered while one of its methods runs.
+ *
+ * - An error ends only the event or the work that threw it, and is reported once.
+ * - After `stop` nothing runs: work ends where it has paused, and new events and work are dropped.
  */
-import type { Clock } from './environment.ts'
+import { LampfieldError } from '../model/error.ts'
+import type { Cancel, Clock } from './environment.ts'
 
 /** Longer slices would delay the messages of other nodes. */
 const sliceMaxMs = 8
@@ -16,29 +20,48 @@ export type Work = Generator<boolean | void, void>
 export interface EventSink<Event> {
   emit(event: Event): void
   run(work: Work): void
+  /** Runs work, and resolves when it is done. Rejects with its error, or with `not-running`. */
+  finish(work: Work): Promise<void>
+}
+
+export interface QueueHandlers<Event> {
+  onEvent(event: Event): void
+  onError(error: unknown): void
+}
+
+interface Job {
+  readonly work: Work
+  /** The promise that `finish` has returned. */
+  readonly caller?: { resolve(): void; reject(error: unknown): void }
 }
 
 export class EventQueue<Event> implements EventSink<Event> {
   readonly #clock: Clock
-  readonly #handle: (event: Event) => void
+  readonly #handlers: QueueHandlers<Event>
   #events: Event[] = []
-  readonly #works: Work[] = []
-  #isFlushing = false
+  readonly #ready: Job[] = []
+  /** The jobs that wait for their next slice, with their timers. */
+  readonly #paused = new Map<Job, Cancel>()
+  #state: 'idle' | 'flushing' | 'stopped' = 'idle'
   #isFlushQueued = false
 
-  constructor(clock: Clock, handle: (event: Event) => void) {
+  constructor(clock: Clock, handlers: QueueHandlers<Event>) {
     this.#clock = clock
-    this.#handle = handle
+    this.#handlers = handlers
   }
 
   emit(event: Event): void {
+    if (this.#state === 'stopped') return
     this.#events.push(event)
     this.#flushSoon()
   }
 
   run(work: Work): void {
-    this.#works.push(work)
-    this.#flushSoon()
+    this.#add({ work })
+  }
+
+  finish(work: Work): Promise<void> {
+    return new Promise((resolve, reject) => this.#add({ work, caller: { resolve, reject } }))
   }
 
   /**
@@ -46,21 +69,35 @@ export class EventQueue<Event> implements EventSink<Event> {
    * handler, it leaves that to the flush that is under way.
    */
   flush(): void {
-    if (this.#isFlushing) return
-    this.#isFlushing = true
-    try {
-      this.#handleEvents()
-      for (let work = this.#works.shift(); work !== undefined; work = this.#works.shift()) {
-        this.#runSlice(work)
-      }
-    } finally {
-      this.#isFlushing = false
+    if (this.#state !== 'idle') return
+
+    this.#state = 'flushing'
+    this.#handleEvents()
+    for (let job = this.#ready.shift(); job !== undefined; job = this.#ready.shift()) {
+      this.#runSlice(job)
     }
+    this.#state = 'idle'
+  }
+
+  /** A handler or a work must not call it. */
+  stop(): void {
+    this.#state = 'stopped'
+    this.#events = []
+
+    for (const cancel of this.#paused.values()) cancel()
+    for (const job of [...this.#ready.splice(0), ...this.#paused.keys()]) abandon(job)
+    this.#paused.clear()
+  }
+
+  #add(job: Job): void {
+    if (this.#state === 'stopped') return abandon(job)
+    this.#ready.push(job)
+    this.#flushSoon()
   }
 
   /** The engine flushes after its own inputs. This is for the timers and promises of the parts. */
   #flushSoon(): void {
-    if (this.#isFlushing || this.#isFlushQueued) return
+    if (this.#state !== 'idle' || this.#isFlushQueued) return
     this.#isFlushQueued = true
     void Promise.resolve().then(() => {
       this.#isFlushQueued = false
@@ -72,33 +109,47 @@ export class EventQueue<Event> implements EventSink<Event> {
     while (this.#events.length > 0) {
       const events = this.#events
       this.#events = []
-      for (const event of events) this.#handle(event)
+      for (const event of events) {
+        try {
+          this.#handlers.onEvent(event)
+        } catch (error) {
+          this.#handlers.onError(error)
+        }
+      }
     }
   }
 
-  #runSlice(work: Work): void {
+  #runSlice(job: Job): void {
     const endAt = this.#clock.now() + sliceMaxMs
     let step: IteratorResult<boolean | void>
     do {
-      step = work.next()
+      step = this.#runStep(job)
       this.#handleEvents()
     } while (step.done !== true && step.value !== true && this.#clock.now() < endAt)
 
     if (step.done === true) return
-    this.#clock.after(0, () => {
-      this.#works.push(work)
+    const resume = (): void => {
+      this.#paused.delete(job)
+      this.#ready.push(job)
       this.flush()
-    })
+    }
+    this.#paused.set(job, this.#clock.after(0, resume))
+  }
+
+  #runStep({ work, caller }: Job): IteratorResult<boolean | void> {
+    try {
+      const step = work.next()
+      if (step.done === true) caller?.resolve()
+      return step
+    } catch (error) {
+      if (caller === undefined) this.#handlers.onError(error)
+      else caller.reject(error)
+      return { done: true, value: undefined }
+    }
   }
 }
 
-/** Runs work, and resolves when it is done. */
-export function finish(sink: Pick<EventSink<never>, 'run'>, work: Work): Promise<void> {
-  return new Promise((resolve) => {
-    function* thenResolve(): Work {
-      yield* work
-      resolve()
-    }
-    sink.run(thenResolve())
-  })
+function abandon({ work, caller }: Job): void {
+  work.return()
+  caller?.reject(new LampfieldError('not-running', 'the node has stopped'))
 }

@@ -23,7 +23,7 @@ import { parseListen, parsePeer } from './network/address.ts'
 import {
   guardedLog,
   logLevels,
-  silentLog,
+  defaultLog,
   systemClock,
   type Clock,
   type Log,
@@ -102,7 +102,10 @@ export interface NodeOptions {
    * ignores a node that alone has more than this. Default 250,000.
    */
   readonly entriesMax?: number
-  /** Default: silent. */
+  /**
+   * For example `console`. The level debug has each connection, sync and status change. Default:
+   * silent, except that an internal error becomes a warning of the process.
+   */
   readonly log?: Log
   readonly clock?: Clock
   /** Replaces libp2p, for tests. */
@@ -214,7 +217,7 @@ export function readOptions(given: NodeOptions): Settings {
     clock: systemClock,
     identity: createIdentity,
     ...options,
-    log: guardedLog(options.log ?? silentLog),
+    log: guardedLog(options.log ?? defaultLog),
     cluster,
     entityId: entityId === undefined ? undefined : parseEntityId(entityId),
     name,

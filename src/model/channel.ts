@@ -12,7 +12,7 @@ import {
 } from './arguments.ts'
 import { databaseKeyFault, databaseTextFault } from './database.ts'
 import { isDeviceState, type DeviceState } from './device-state.ts'
-import { invalid, LampfieldError } from './error.ts'
+import { invalid, LampfieldError, messageOf } from './error.ts'
 import { isMailboxCounts, mailboxFault, type MailboxCounts } from './mailbox.ts'
 import { isCustom, matcher, nameFault } from './name.ts'
 import { deviceStateReducer, latestReducer, mailboxReducer, type Reducer } from './reducer.ts'
@@ -49,7 +49,10 @@ export interface Channel<Value, Summary = Value> {
   readonly isForgottenWithServer?: boolean
   /** Returns why the validator rejects a value, or undefined. A schema provides it. */
   readonly valueFault?: (value: unknown) => string | undefined
-  /** Returns what is wrong with a key, or undefined. Default: every key is valid. */
+  /**
+   * Returns what is wrong with a key, or undefined. A key for which this function, `lasting` or
+   * `persistent` throws is ignored, and an alarm is raised. Default: every key is valid.
+   */
   readonly keyFault?: (key: string) => string | undefined
   /**
    * Describes settings that must be equal on all nodes, such as patterns that choose a reducer.
@@ -282,13 +285,45 @@ export function demandReducer(channel: AnyChannel, key: string): Reducer<unknown
 }
 
 /** Whether the node keeps its entry of a key on disk. */
-export const isPersistent = ({ persistent = false }: AnyChannel, key: string): boolean =>
-  typeof persistent === 'function' ? persistent(key) : persistent
+export const isPersistent = ({ persistent }: AnyChannel, key: string): boolean =>
+  appliesTo(persistent, key)
 
 /** Whether the newest value of a key outlives the node that set it. */
-export const isLasting = ({ lasting = false }: AnyChannel, key: string): boolean =>
-  typeof lasting === 'function' ? lasting(key) : lasting
+export const isLasting = ({ lasting }: AnyChannel, key: string): boolean => appliesTo(lasting, key)
+
+function appliesTo(option: AnyChannel['lasting'], key: string): boolean {
+  if (typeof option !== 'function') return option ?? false
+  try {
+    return option(key)
+  } catch {
+    // `validateKey` refuses such a key, and reports the error.
+    return false
+  }
+}
+
+export interface KeyError {
+  readonly reason: string
+  /** Whether a function of the application has thrown, where it should have returned. */
+  readonly isThrown: boolean
+}
+
+/** A key is valid only if the functions of its channel that decide how it is stored accept it. */
+export function validateKey(channel: AnyChannel, key: string): KeyError | undefined {
+  try {
+    const reason = nameFault(key) ?? channel.keyFault?.(key)
+    if (reason !== undefined) return { reason, isThrown: false }
+
+    if (typeof channel.lasting === 'function') channel.lasting(key)
+    if (typeof channel.persistent === 'function') channel.persistent(key)
+    return undefined
+  } catch (error) {
+    return {
+      reason: `keyFault, lasting or persistent throws "${messageOf(error)}"`,
+      isThrown: true,
+    }
+  }
+}
 
 /** States what is wrong with a key of the channel, or returns undefined. */
 export const keyFaultOf = (channel: AnyChannel, key: string): string | undefined =>
-  nameFault(key) ?? channel.keyFault?.(key)
+  validateKey(channel, key)?.reason

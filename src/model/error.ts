@@ -61,3 +61,10 @@ export class LampfieldError extends Error {
 /** An `invalid-argument` error. */
 export const invalid = (message: string): LampfieldError =>
   new LampfieldError('invalid-argument', message)
+
+/** The message of anything that was thrown. */
+export function messageOf(error: unknown): string {
+  if (typeof error !== 'object' || error === null) return String(error)
+  // An error of another realm is no instance of this one's `Error`.
+  return 'message' in error ? String(error.message) : Object.prototype.toString.call(error)
+}

@@ -1,6 +1,6 @@
 /** Checks and copies the values that programs publish. */
 import type { AnyChannel } from './channel.ts'
-import { invalid, LampfieldError } from './error.ts'
+import { invalid, LampfieldError, messageOf } from './error.ts'
 
 /** The longest JSON text of a value, in characters. */
 const valueMaxLength = 4096
@@ -55,10 +55,6 @@ export function refusalOf(
   }
 }
 
-/** The message of anything that was thrown. */
-export const messageOf = (error: unknown): string =>
-  error instanceof Error ? error.message : String(error)
-
 /** Plain data for a reader, who can change it. */
 export function copyOf<Value>(value: Value): Value {
   if (typeof value !== 'object' || value === null) return value
@@ -96,6 +92,16 @@ export function frozen<Value>(value: Value): Value {
     for (const field of Object.values(Object.freeze(value))) frozen(field)
   }
   return value
+}
+
+/** `Object.freeze` alone does not protect the content of a map. */
+export function frozenMap<Key, Value>(map: Map<Key, Value>): ReadonlyMap<Key, Value> {
+  const refusal = {
+    value(): never {
+      throw invalid('a snapshot cannot be changed: copy it with new Map(snapshot)')
+    },
+  }
+  return Object.defineProperties(map, { set: refusal, delete: refusal, clear: refusal })
 }
 
 /**

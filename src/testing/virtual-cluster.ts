@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { Log } from '../cluster/environment.ts'
 import type { Identity } from '../cluster/network/identity.ts'
 import { createNode, type Node, type StartOptions } from '../cluster/node.ts'
 import type { NodeOptions } from '../cluster/options.ts'
@@ -55,6 +56,8 @@ export class VirtualCluster {
   /** The network, with its partitions, packet loss and WAN links. */
   readonly hub: VirtualLan
   readonly servers: VirtualServer[] = []
+  /** @internal The bugs that nodes have logged, each with its stack. */
+  readonly internalErrors: string[] = []
 
   constructor({ seed }: { readonly seed: number }) {
     this.random = seededRandom(seed)
@@ -75,9 +78,10 @@ export class VirtualCluster {
     return added
   }
 
-  /** Lets time pass. */
+  /** Lets time pass. Rejects with an `AssertionError` if a node has logged an internal error. */
   async pass(ms: number): Promise<void> {
     await this.clock.advance(ms)
+    if (this.internalErrors.length > 0) assert.fail(this.internalErrors.splice(0)[0])
   }
 
   /**
@@ -202,7 +206,21 @@ export class VirtualServer {
         (this.#identity =
           (this.isSetBack ? this.#identity : undefined) ?? virtualIdentity(this.cluster.random)),
       ...this.options,
+      log: this.#log(),
     })
+  }
+
+  #log(): Log {
+    const { log } = this.options
+    return {
+      debug: (...line) => log?.debug(...line),
+      info: (...line) => log?.info(...line),
+      warn: (...line) => log?.warn(...line),
+      error: (message, fields) => {
+        this.cluster.internalErrors.push(`${this.name}: ${message}\n${String(fields?.['stack'])}`)
+        log?.error(message, fields)
+      },
+    }
   }
 
   #storage(): Storage {

@@ -334,6 +334,7 @@ describe('a node', () => {
       left: ['q'],
       groups: [{ channel: 'mwi', mark: 5, sums: [6] }],
       shown: [{ channel: 'mwi', sums: [7], values: [{ key: 'k', text: 't' }] }],
+      stage: 'fetching' as const,
     }
     expect(SyncResponse.decode(withMore(SyncResponse.encode(response)))).toEqual(response)
   })

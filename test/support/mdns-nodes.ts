@@ -7,10 +7,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { start } from '@libp2p/interface'
 import type { MulticastDNSComponents } from '@libp2p/mdns'
 import { createLibp2p } from 'libp2p'
+import { silentLog, systemClock } from '../../src/cluster/environment.ts'
 import { createIdentity } from '../../src/cluster/network/identity.ts'
 import { MdnsSupplement } from '../../src/cluster/network/discovery/mdns-supplement.ts'
 import { Mdns } from '../../src/cluster/network/discovery/mdns.ts'
 import { protocolsOf } from '../../src/cluster/network/protocols.ts'
+import { Telemetry } from '../../src/cluster/telemetry.ts'
 
 const count = Number(process.argv[2])
 const { services } = await createLibp2p({
@@ -23,6 +25,7 @@ for (let index = 0; index < count; index += 1) {
     serviceTag: protocolsOf('crowd').serviceTag,
     peer: createIdentity().peerId,
     addresses: () => [`/ip4/10.77.0.1/tcp/${5000 + index}`],
+    telemetry: new Telemetry(silentLog, systemClock),
     onPeer() {},
   }
 

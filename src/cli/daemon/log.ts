@@ -34,14 +34,16 @@ export function createLogger(
   const output = openOutput()
   const lines: DestinationStream = {
     write(json) {
-      const { time, level, msg } = JSON.parse(json) as {
+      const { time, level, msg, stack } = JSON.parse(json) as {
         readonly time: string
         readonly level: keyof typeof colours
         readonly msg: string
+        readonly stack?: string
       }
       output.write(
         `${timeText(time)} ${paint(stdout, `${level.padEnd(5)} ${msg}`, colours[level])}\n`,
       )
+      if (stack !== undefined) output.write(`${stack.replaceAll(/^/gm, '    ')}\n`)
     },
   }
   const isJson =

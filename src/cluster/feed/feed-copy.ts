@@ -1,4 +1,14 @@
-/** This node's copy of the feed of another node. */
+/**
+ * This node's copy of the feed of another node.
+ *
+ * A feed has one order, unless a snapshot of its machine forks it:
+ *
+ * 1. A snapshot of A is taken, with its memory, when its feed has 10 updates.
+ * 2. A publishes updates 11 and 12, and this node applies them.
+ * 3. A is restored, and publishes another update 11 and 12 with the same key.
+ * 4. The hash in A's next head does not match, so the copy is corrupt and is fetched whole.
+ * 5. C still has the fork of step 2, and offers it. Its heartbeat is too old, so it is refused.
+ */
 import { Feed } from './feed.ts'
 import type { Head, Message, SignedHead } from './messages.ts'
 import { backlogMax } from './outbox.ts'
@@ -6,6 +16,9 @@ import { chain, emptyHash, idOf, Segment, type Key } from './segment.ts'
 
 /** How a message arrived. */
 export type Via = 'gossip' | 'sync'
+
+/** What has become of a message. It is skipped if it is old, or does not follow on from the copy. */
+export type Receipt = 'applied' | 'skipped' | 'wrong-hash' | 'malformed'
 
 /** Work in steps. A step can have changed the entries of some keys. */
 type Steps<Result> = Generator<readonly Key[] | void, Result>
@@ -78,30 +91,34 @@ export class FeedCopy extends Feed {
   }
 
   /**
-   * Extends the copy if the updates follow on from it and have the hash in the head: all of them or
-   * none. It pauses between short steps, because a message can contain a whole feed. It yields each
-   * key when it has a new value, in order.
+   * Extends the copy if the updates follow on from it, and together have the hash in the head. It
+   * pauses between short steps, because a message can contain a whole feed. It yields each key when
+   * it has a new value, in order.
    */
-  *receive({ first, updates, ...head }: Message, via: Via): Steps<void> {
+  *receive({ first, updates, ...head }: Message, via: Via): Steps<Receipt> {
     const state = this.#state
-    if (head.heartbeat <= (this.head?.heartbeat ?? 0)) return
-    if (state.kind === 'corrupt' && head.heartbeat < state.leastHeartbeat) return
+    if (head.heartbeat <= (this.head?.heartbeat ?? 0)) return 'skipped'
+    if (state.kind === 'corrupt' && head.heartbeat < state.leastHeartbeat) return 'skipped'
 
     const isWholeFeed = first === head.oldStart
     const isReplaced = isWholeFeed && (state.kind === 'corrupt' || this.current.length < first)
+    // A whole feed can have entries that lost long ago, and only a sync brings their winners.
+    if (isReplaced && via === 'gossip') return 'skipped'
+
     const base: Segments = isReplaced
       ? { old: undefined, current: new Segment(first) }
       : { old: this.old, current: this.current }
-    if (base.current.length < first) return
+    if (base.current.length < first) return 'skipped'
 
     const added = updates.slice(base.current.length - first)
     const isBacklog = via === 'sync' && added.length > backlogMax
     let isApplied = false
     this.#state = { kind: 'receiving', length: head.length }
     try {
-      if (!(yield* matchesHash(head, base, added))) return
+      if (!(yield* matchesHash(head, base, added))) return 'wrong-hash'
       if (isReplaced) isApplied = yield* this.#replace(head, base.current, added)
       else isApplied = yield* this.#extend(head, added, { isBacklog })
+      return isApplied ? 'applied' : 'malformed'
     } finally {
       this.#state = isApplied
         ? sound

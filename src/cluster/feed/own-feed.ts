@@ -51,6 +51,10 @@ export class OwnFeed extends Feed {
     return this.#entryCounts.get(channel) ?? 0
   }
 
+  hasValue(channel: string, key: string): boolean {
+    return isValue(this.#newestText(channel, key) ?? withdrawn)
+  }
+
   override get(channel: string, key: string): Written | undefined {
     return parseEntry(this.#newestText(channel, key))
   }
@@ -65,15 +69,16 @@ export class OwnFeed extends Feed {
 
   /** Sets an entry, or withdraws it. Other nodes see that after the next commit. */
   set(channel: string, key: string, entry: Written | undefined): void {
-    const hadEntry = Boolean(this.#newestText(channel, key))
-    const hasEntry = entry !== undefined
+    const text = entry === undefined ? withdrawn : JSON.stringify(entryTupleOf(entry))
+    const hadEntry = this.hasValue(channel, key)
+    const hasEntry = isValue(text)
     if (hasEntry !== hadEntry && channel !== descriptionKey.channel) {
       const added = hasEntry ? 1 : -1
       this.#entryCounts.set(channel, this.entryCountOf(channel) + added)
       this.entryCount += added
     }
 
-    this.#outbox.add(channel, key, hasEntry ? JSON.stringify(entryTupleOf(entry)) : withdrawn)
+    this.#outbox.add(channel, key, text)
   }
 
   /** Writes waiting changes, and returns the message that publishes them. */
@@ -177,4 +182,10 @@ export class OwnFeed extends Feed {
     }
     return copies
   }
+}
+
+/** A tombstone does not count against the limit of entries, since deleting must never exceed it. */
+function isValue(text: string): boolean {
+  const isTombstone = text.startsWith('[null,') && parseEntry(text)?.stamp !== undefined
+  return text !== withdrawn && !isTombstone
 }

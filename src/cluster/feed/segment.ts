@@ -42,6 +42,12 @@ interface Applied {
   readonly areNew: boolean
 }
 
+/** The keys that were written in one channel, in order, and the number of the update of each. */
+interface Writes {
+  readonly keys: string[]
+  readonly numbers: number[]
+}
+
 export class Segment {
   /** Covers all its updates. */
   hash: Uint8Array = emptyHash
@@ -51,6 +57,8 @@ export class Segment {
   /** The updates, but for the newest ones. `end` is the length of the feed after a block. */
   readonly #blocks: { readonly end: number; readonly bytes: Uint8Array }[] = []
   #newestUpdates = encoding.createEncoder()
+  /** An update of Yjs does not name a key that it overwrites, so the segment lists them. */
+  readonly #writes = new Map<string, Writes>()
   #updateCount = 0
   #liveCount = 0
   #writeCount = 0
@@ -94,8 +102,14 @@ export class Segment {
     }
   }
 
+  /** The keys of a channel that the updates from the number `first` on have written. */
+  keysSince(first: number, channel: string): string[] {
+    const { keys = [], numbers = [] } = this.#writes.get(channel) ?? {}
+    return keys.slice(numbers.findLastIndex((number) => number < first) + 1)
+  }
+
   /** Writes one or more changes in one Yjs transaction, and returns its update. */
-  write(changes: Iterable<Change>): Uint8Array {
+  write(changes: readonly Change[]): Uint8Array {
     // Only the author writes, so its document can always have the same short ID.
     this.#document.clientID = 1
 
@@ -107,7 +121,7 @@ export class Segment {
       for (const change of changes) this.#set(change)
     })
 
-    this.#append(update)
+    this.#append(update, changes)
     return update
   }
 
@@ -128,7 +142,7 @@ export class Segment {
     } catch {
       return undefined
     }
-    this.#append(update)
+    this.#append(update, keys)
     return { keys, areNew }
   }
 
@@ -179,7 +193,19 @@ export class Segment {
     return map
   }
 
-  #append(update: Uint8Array): void {
+  #recordWrite({ channel, key }: Key): void {
+    let writes = this.#writes.get(channel)
+    if (writes === undefined) {
+      writes = { keys: [], numbers: [] }
+      this.#writes.set(channel, writes)
+    }
+    writes.keys.push(key)
+    writes.numbers.push(this.length)
+  }
+
+  #append(update: Uint8Array, keys: readonly Key[]): void {
+    for (const key of keys) this.#recordWrite(key)
+
     encoding.writeVarUint8Array(this.#newestUpdates, update)
     this.#updateCount += 1
     this.hash = chain(this.hash, update)

@@ -1,13 +1,12 @@
 /** Compares this node with every other server. */
 import type { EntityId } from '../../model/entity-id.ts'
-import { messageOf } from '../../model/value.ts'
 import { pause } from '../environment.ts'
 import type { SyncResponse } from '../feed/messages.ts'
 import { isStandby, placeOf, type DescribedMember, type Member } from '../membership/member.ts'
 import { limits } from '../network/limits.ts'
 import type { CheckedMember, CheckReport } from '../views.ts'
 import { alarmsOf } from './alarms.ts'
-import { sentenceOf, type Finding } from './findings.ts'
+import { isOfShownState, sentenceOf, type Finding } from './findings.ts'
 import type { Inspected } from './inspected.ts'
 import { StateComparison } from './state-comparison.ts'
 
@@ -34,10 +33,13 @@ interface Checked extends Outcome {
   readonly name: string
 }
 
-export async function check(
-  node: Inspected,
-  signal: AbortSignal | undefined,
-): Promise<CheckReport> {
+export interface Comparison {
+  readonly report: CheckReport
+  /** Whether all reachable members have the same feeds and registers, whatever they show. */
+  readonly isReplicated: boolean
+}
+
+export async function check(node: Inspected, signal: AbortSignal | undefined): Promise<Comparison> {
   const { memberlist, roster } = node
   const hasJoined = await waitForJoin(node, signal)
 
@@ -66,11 +68,13 @@ export async function check(
   const findings = checked.flatMap((each) => each.findings)
 
   const sentences = [...new Set(alarms.map(({ sentence }) => sentence))]
-  return {
+  const report = {
     agreed: isQuiet && findings.every(({ kind }) => kind === 'relayed'),
     members: checked.map((each) => ({ ...each, findings: each.findings.map(sentenceOf) })),
     alarms: hasJoined ? sentences : [...sentences, notJoined],
   }
+  const differing = compared.filter(({ verdict }) => verdict === 'differs')
+  return { report, isReplicated: differing.every((each) => each.findings.every(isOfShownState)) }
 }
 
 async function waitForJoin(
@@ -113,20 +117,19 @@ async function lookRepeatedly(
     if (isRelayed(member)) return unreachable({ kind: 'relayed' })
 
     const isLast = look === looks.count
-    try {
-      const inquiry = states.inquiry({ isLast })
-      const response = await node.client.sync(member.peer, { inquiry })
-      const ofStates = states.take(inquiry, response.shown ?? [])
-      const ofFeeds = differences(node, response)
+    const inquiry = states.inquiry({ isLast })
+    const result = await node.client.sync(member.peer, 'check', inquiry)
+
+    if (result.kind === 'completed') {
+      const ofStates = states.take(inquiry, result.header.shown ?? [])
+      const ofFeeds = differences(node, result.header)
       haveFeedsAgreed ||= ofFeeds.length === 0
 
       const findings = haveFeedsAgreed ? ofStates : [...ofFeeds, ...ofStates]
       const isDecided = isLast || (haveFeedsAgreed && !states.differs)
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
-    } catch (error) {
-      if (member.isConnected || isLast) {
-        return unreachable({ kind: 'no-answer', error: messageOf(error) })
-      }
+    } else if (member.isConnected || isLast) {
+      return unreachable({ kind: 'no-answer', error: result.reason })
     }
     await pause(node.settings.clock, looks.pauseMs, signal)
   }

@@ -2,6 +2,7 @@
 import { isLasting, keyFaultOf, reducerOf } from '../../model/channel.ts'
 import type { ClusterState } from '../../model/cluster-state.ts'
 import type { EntityId } from '../../model/entity-id.ts'
+import { messageOf } from '../../model/error.ts'
 import { isSome } from '../../model/reducer.ts'
 import { copyOf, refusalOf } from '../../model/value.ts'
 import { isWrittenAs, type Value } from '../../model/crdt/version.ts'
@@ -53,7 +54,7 @@ export function explain(node: Inspected, state: ClusterState, key: string): Expl
   return {
     channel,
     key,
-    value: state.get(key),
+    value: copyOf(state.get(key)),
     entries: [...published, ...retainedEntry(node, servers, channel, key)],
     rule: ruleOf(node, state, key),
     ...(setBy !== undefined && { setBy }),
@@ -103,8 +104,14 @@ function ruleOf(node: Inspected, state: ClusterState, key: string): string {
   const used = isLasting(state.channel, key) ? [] : state.entries(key)
   if (!isSome(used)) return 'No live server reports it.'
 
-  const reducer = reducerOf(state.channel, key)
-  return reducer.explain?.(used) ?? `The reducer "${reducer.name}" combines ${used.length} entries.`
+  try {
+    const reducer = reducerOf(state.channel, key)
+    return (
+      reducer.explain?.(used) ?? `The reducer "${reducer.name}" combines ${used.length} entries.`
+    )
+  } catch (error) {
+    return `The reducer throws "${messageOf(error)}".`
+  }
 }
 
 function publishedEntry(

@@ -22,6 +22,13 @@ export type Finding =
       readonly there: string | undefined
     }
 
+  /** The checksums of these keys differ, and their values are too long to be sent whole. */
+  | { readonly kind: 'shows-other'; readonly channel: string; readonly keys: readonly string[] }
+
+/** Validators and reducers can make two nodes show different states for the same entries. */
+export const isOfShownState = ({ kind }: Finding): boolean =>
+  kind === 'shows' || kind === 'shows-other'
+
 /** "It" is the other server. */
 export function sentenceOf(finding: Finding): string {
   switch (finding.kind) {
@@ -45,6 +52,8 @@ export function sentenceOf(finding: Finding): string {
       return `it counts the states of servers that this node does not hear (${finding.count})`
     case 'lasting-values':
       return `it has other lasting values in ${finding.channel} than this node`
+    case 'shows-other':
+      return `it shows another value than this node for ${oneOf(finding.keys)} in ${finding.channel}`
     case 'shows': {
       const { channel, key, here, there } = finding
       return `it shows ${quoted(there)} for ${quoted(key)} in ${channel}, and this node ${quoted(here)}`
@@ -54,3 +63,8 @@ export function sentenceOf(finding: Finding): string {
 
 const quoted = (text: string | undefined): string =>
   text === undefined ? 'nothing' : JSON.stringify(text)
+
+function oneOf(keys: readonly string[]): string {
+  const listed = keys.slice(0, 5).map(quoted).join(' or ')
+  return keys.length > 5 ? `${listed} or another key with a long value` : listed
+}

@@ -10,9 +10,11 @@ import type { LastingValues } from '../replication/lasting/lasting-values.ts'
 import type { Replica } from '../replication/replica.ts'
 import type { SyncClient } from '../replication/sync/client.ts'
 import type { NodeStore } from '../storage/node-store.ts'
+import type { Telemetry } from '../telemetry.ts'
 
 export interface Inspected {
   readonly settings: Settings
+  readonly telemetry: Pick<Telemetry, 'debug'>
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf' | 'timeoutsOf'>
   readonly diagnosis: Pick<Diagnosis, 'stalled' | 'isolation'>

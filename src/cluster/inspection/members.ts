@@ -111,7 +111,7 @@ function viewOf(node: Inspected, member: DescribedMember, alarms: readonly Alarm
     ...(reason !== undefined && { reason }),
     standby: isStandby(member),
     connected: isSelf || member.isConnected,
-    addresses,
+    addresses: [...addresses],
     channels: channels.map(({ channel, publish, subscribe }) => ({ channel, publish, subscribe })),
     incarnation,
     statusForMs: Math.round(now - health.statusAt),
@@ -123,6 +123,6 @@ function viewOf(node: Inspected, member: DescribedMember, alarms: readonly Alarm
     entries: feed.entryCount,
     alarms: own.map(({ sentence }) => sentence),
     alarmDetails: own,
-    facts,
+    facts: { ...facts },
   }
 }

@@ -29,7 +29,7 @@ export async function roundTrips(
   for (let number = 0; number < changes && !signal.aborted; number += 1) {
     const syncs = timed.map(async ({ member, questionMs }) => {
       const askedAt = clock.now()
-      await node.client.sync(member.peer).catch(() => {})
+      await node.client.sync(member.peer, 'round trip')
       questionMs.push(clock.now() - askedAt)
     })
     await Promise.all(syncs)
@@ -56,9 +56,9 @@ export async function roundTrips(
 async function confirms(node: Inspected, member: Member, deadline: number): Promise<boolean> {
   const own = node.memberlist.self.feed
   while (member.isConnected && node.settings.clock.now() < deadline) {
-    const response = await node.client.sync(member.peer).catch(() => undefined)
-    if (response === undefined) return false
-    if (!own.hasChanges && lengthIn(response, own.peer) >= own.length) return true
+    const result = await node.client.sync(member.peer, 'round trip')
+    if (result.kind === 'failed') return false
+    if (!own.hasChanges && lengthIn(result.header, own.peer) >= own.length) return true
   }
   return false
 }

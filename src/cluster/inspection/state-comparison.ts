@@ -3,9 +3,11 @@
  * on their way make other keys differ each time, and a fault the same ones.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
+import { slotOf } from '../../model/state-digest.ts'
 import {
   answerInquiry,
   slotsMax,
+  textMaxLength,
   type Inquiry,
   type Shown,
 } from '../replication/sync/state-inquiry.ts'
@@ -52,7 +54,8 @@ export class StateComparison {
         ours.channel,
         ours.sums.map((sum, slot) => sum ^ (other.sums[slot] ?? 0)),
       )
-      return this.#differingKeys(ours, other).slice(0, keysMax)
+      const findings = this.#differingKeys(ours, other).slice(0, keysMax)
+      return findings.length > 0 ? findings : this.#differingLongValues(ours)
     })
   }
 
@@ -63,6 +66,17 @@ export class StateComparison {
         difference !== 0 && (before === undefined || before.get(slot) === difference),
     )
     this.#differences.set(channel, new Map(lasting))
+  }
+
+  /** An inquiry cuts long values, so only the checksum of their slot shows a difference at the end. */
+  #differingLongValues({ channel, values }: Shown[number]): Finding[] {
+    const isSuspect = (key: string): boolean =>
+      this.#differences.get(channel)?.has(slotOf(key)) === true &&
+      !this.#changed.get(channel)?.has(key)
+    const cut = values.filter(({ key, text }) => text.length === textMaxLength && isSuspect(key))
+
+    const keys = cut.map(({ key }) => key)
+    return keys.length === 0 ? [] : [{ kind: 'shows-other', channel, keys }]
   }
 
   #differingKeys({ channel, values }: Shown[number], other: Shown[number]): Finding[] {

@@ -75,7 +75,10 @@ export class Admission {
   async #lookUp(names: readonly string[]): Promise<string[]> {
     this.#lookupExpiresAt = Number.POSITIVE_INFINITY
     const lookups = [...new Set(names)].map((name) =>
-      resolveName(name, this.signal).catch(() => []),
+      resolveName(name, this.signal).catch((error: Error) => {
+        this.log.debug(`the DNS lookup of ${name} failed: ${error.message}`)
+        return []
+      }),
     )
     const hosts = await Promise.all(lookups)
 

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Connection, PeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
+import type { Telemetry } from '../telemetry.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
 import { limits } from './limits.ts'
 import { Pings } from './pings.ts'
@@ -16,6 +17,7 @@ interface Opened {
 
 export class Connections {
   readonly #node: Libp2pNode
+  readonly #telemetry: Telemetry
   readonly #opened = new WeakMap<Connection, Opened>()
   readonly #closed = new WeakSet<Connection>()
 
@@ -23,13 +25,17 @@ export class Connections {
   constructor(
     node: Libp2pNode,
     pingProtocol: string,
+    telemetry: Telemetry,
     onAck: (peer: string, roundTripMs: number) => void,
   ) {
     this.#node = node
+    this.#telemetry = telemetry
 
     node.addEventListener('connection:open', ({ detail: connection }) => {
       const peer = connection.remotePeer.toString()
-      const pings = new Pings(connection, pingProtocol, (roundTripMs) => onAck(peer, roundTripMs))
+      const pings = new Pings(connection, pingProtocol, telemetry, (roundTripMs) =>
+        onAck(peer, roundTripMs),
+      )
       this.#opened.set(connection, { handshakeMs: Date.now() - connection.timeline.open, pings })
     })
     node.addEventListener('connection:close', ({ detail: connection }) => {
@@ -121,7 +127,11 @@ export class Connections {
     const forget = (): void => {
       const isKept =
         peerId.equals(this.#node.peerId) || this.#node.getConnections(peerId).length > 0
-      if (!isKept) this.#node.peerStore.delete(peerId).catch(() => {})
+      if (isKept) return
+
+      this.#node.peerStore.delete(peerId).catch((error: unknown) => {
+        this.#telemetry.onFailure(`forgetting ${peerId.toString()}`, error)
+      })
     }
     setTimeout(forget, forgetMs).unref()
   }

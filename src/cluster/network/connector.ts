@@ -2,6 +2,7 @@
 import { setImmediate } from 'node:timers/promises'
 import type { Connection } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
+import type { Telemetry } from '../telemetry.ts'
 import { hostOf } from './address.ts'
 import type { Connections } from './connections.ts'
 import type { GossipTopic } from './gossip-topic.ts'
@@ -19,6 +20,7 @@ export interface ConnectorOptions {
   readonly openings: Openings
   readonly topic: GossipTopic
   readonly handlers: Pick<NetworkHandlers, 'onObstacle' | 'onUnused'>
+  readonly telemetry: Telemetry
   /** Cancels the probes, which libp2p does not know of. */
   readonly signal: AbortSignal
 }
@@ -51,6 +53,7 @@ export class Connector {
         // All servers can have the same list of peers. libp2p does not connect a node with itself.
         const isSelf = (error as Error).name === 'InvalidPeerIdError'
         if (isSelf) return this.#options.node.peerId.toString()
+        this.#options.telemetry.onFailure(`the dial of ${address}`, error)
       }
     }
     return undefined
@@ -88,7 +91,8 @@ export class Connector {
       if (respondedAt !== undefined && isClosedByPeer(error)) {
         void this.#explainClose(address, responseMs, performance.now() - respondedAt)
       }
-      throw error
+      if (!timeout.signal.aborted) throw error
+      throw new Error(`no response within ${Math.round(responseMs)} ms`, { cause: error })
     } finally {
       clearTimeout(timer)
     }

@@ -2,6 +2,7 @@
 import { hash } from 'node:crypto'
 import { gossipsub, TopicValidatorResult, type Message } from '@chainsafe/libp2p-gossipsub'
 import type { PeerId } from '@libp2p/interface'
+import type { Telemetry } from '../telemetry.ts'
 import { decorate } from './workarounds/decorate.ts'
 import { GossipStreams } from './workarounds/gossip-streams.ts'
 import type { Libp2pNode } from './libp2p-node.ts'
@@ -12,13 +13,15 @@ const publishMaxBytes = 1_000_000
 export class GossipTopic {
   readonly counts = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0 }
   readonly #name: string
+  readonly #telemetry: Telemetry
   /** The host of each neighbour. */
   readonly #hosts = new Map<string, string>()
   /** The score of each neighbour that must be in the mesh. */
   readonly #grafted = new Map<string, number>()
 
-  constructor(name: string) {
+  constructor(name: string, telemetry: Telemetry) {
     this.#name = name
+    this.#telemetry = telemetry
   }
 
   /** The service for libp2p. */
@@ -72,7 +75,7 @@ export class GossipTopic {
     })
 
     return (components) => {
-      const registrar = new GossipStreams().registrar(components.registrar)
+      const registrar = new GossipStreams(this.#telemetry).registrar(components.registrar)
       return create(decorate(components, { registrar }))
     }
   }
@@ -130,7 +133,9 @@ export class GossipTopic {
     this.counts.messagesOut += 1
     this.counts.bytesOut += data.length * this.#hosts.size
     // Publishing fails while the node stops.
-    node.services.pubsub.publish(this.#name, data).catch(() => {})
+    node.services.pubsub.publish(this.#name, data).catch((error: unknown) => {
+      this.#telemetry.onFailure('publishing', error)
+    })
   }
 
   graft(peer: string): void {

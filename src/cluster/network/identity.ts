@@ -45,7 +45,14 @@ export function createIdentity(): Identity {
     peerId: peerIdFromPublicKey(publicKeyFromRaw(key.subarray(32))).toString(),
     key,
     sign: (data) => sign(null, data, privateKey),
-    verify: (peerId, data, signature) => verify(null, data, publicKeyOf(peerId), signature),
+    verify(peerId, data, signature) {
+      try {
+        return verify(null, data, publicKeyOf(peerId), signature)
+      } catch {
+        // The peer ID contains no key, so no signature is valid for it.
+        return false
+      }
+    },
   }
 }
 

@@ -1,6 +1,7 @@
 /** The network interfaces (cards) of this machine. */
 import { BlockList } from 'node:net'
 import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
+import { isBug } from '../telemetry.ts'
 
 export type Cards = ReturnType<typeof networkInterfaces>
 
@@ -18,8 +19,9 @@ let known: Cards = {}
 export function networkCards(): Cards {
   try {
     known = networkInterfaces()
-  } catch {
-    // Interfaces seldom change.
+  } catch (error) {
+    // Interfaces seldom change, and `OwnAddresses` logs the same failure.
+    if (isBug(error)) throw error
   }
   return known
 }

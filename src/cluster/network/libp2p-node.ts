@@ -13,6 +13,7 @@ import { identify, type Identify } from '@libp2p/identify'
 import type { ConnectionGater, ConnectionProtector, Libp2p } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'
 import { createLibp2p } from 'libp2p'
+import type { Telemetry } from '../telemetry.ts'
 import { reachable } from './address.ts'
 import { joinedWrites, withFewerWrites } from './workarounds/fewer-writes.ts'
 import type { Identity } from './identity.ts'
@@ -29,6 +30,7 @@ export interface Libp2pNodeOptions {
   readonly pubsub: ReturnType<typeof gossipsub>
   readonly mdns: Mdns | undefined
   readonly gater: ConnectionGater
+  readonly telemetry: Telemetry
   /** Applies the cluster key, if there is one. */
   readonly privateNetwork: Pick<ConnectionProtector, 'protect'> | undefined
 }
@@ -41,7 +43,7 @@ export const respondedEvent = 'lampfield:responded'
 
 /** Returns a node that is not started. */
 export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode> {
-  const { identity, listen, pubsub, mdns, gater, privateNetwork } = options
+  const { identity, listen, pubsub, mdns, gater, privateNetwork, telemetry } = options
 
   // Trap: Bun lacks the cipher that noise takes from Node.js for long messages, and the connection
   // then fails without an error.
@@ -90,7 +92,7 @@ export function createLibp2pNode(options: Libp2pNodeOptions): Promise<Libp2pNode
       identify: identify({ timeout: limits.stepMs }),
       pubsub,
       ...(mdns && { mdns: () => mdns }),
-      addresses: (components: Components) => new OwnAddresses(components.addressManager),
+      addresses: (components: Components) => new OwnAddresses(components.addressManager, telemetry),
     },
   })
 }
@@ -110,10 +112,12 @@ function protectorOf(privateNetwork: Libp2pNodeOptions['privateNetwork']): Conne
 /** The addresses that this node listens on. It is a service, since only those get the manager. */
 class OwnAddresses {
   readonly #manager: Components['addressManager']
+  readonly #telemetry: Telemetry
   #lastKnown: readonly string[] = []
 
-  constructor(manager: Components['addressManager']) {
+  constructor(manager: Components['addressManager'], telemetry: Telemetry) {
     this.#manager = manager
+    this.#telemetry = telemetry
   }
 
   list(): string[] {
@@ -122,9 +126,10 @@ class OwnAddresses {
       const all = this.#manager.getAddressesWithMetadata()
       const listening = all.filter(({ type }) => type === 'transport')
       this.#lastKnown = reachable(listening.map(({ multiaddr }) => multiaddr))
-    } catch {
+    } catch (error) {
       // Trap: libp2p lists the network interfaces for each call, which fails while no file
       // descriptor is free.
+      this.#telemetry.onFailure('listing the network interfaces', error)
     }
     return [...this.#lastKnown]
   }

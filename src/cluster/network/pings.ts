@@ -3,6 +3,7 @@
  * its ack.
  */
 import type { Connection, Stream } from '@libp2p/interface'
+import type { Telemetry } from '../telemetry.ts'
 import { limits } from './limits.ts'
 
 /** The pings to one peer. */
@@ -17,6 +18,7 @@ export class Pings {
   constructor(
     readonly connection: Connection,
     readonly protocol: string,
+    readonly telemetry: Telemetry,
     readonly onAck: (roundTripMs: number) => void,
   ) {}
 
@@ -34,7 +36,7 @@ export class Pings {
       stream.send(new Uint8Array(1))
     })
     // Sending fails while the connection closes.
-    await ack.catch(() => {})
+    await ack.catch((error: unknown) => this.#reportFailure(error))
   }
 
   async #open(): Promise<Stream | undefined> {
@@ -57,8 +59,13 @@ export class Pings {
     } catch (error) {
       // Release 0.2 lacks this protocol. Its refusal counts as an ack.
       if ((error as Error).name === 'UnsupportedProtocolError') this.#recordAck(openedAt)
+      else this.#reportFailure(error)
       return undefined
     }
+  }
+
+  #reportFailure(error: unknown): void {
+    this.telemetry.onFailure(`the ping of ${this.connection.remotePeer.toString()}`, error)
   }
 
   #recordAck(sentAt: number): void {
@@ -68,13 +75,14 @@ export class Pings {
 }
 
 /** Acks the pings that arrive on a stream. */
-export function ackPings(stream: Stream, onPing: () => void): void {
+export function ackPings(stream: Stream, telemetry: Telemetry, onPing: () => void): void {
   stream.addEventListener('message', ({ data }) => {
     onPing()
     try {
       stream.send(data)
-    } catch {
+    } catch (error) {
       // The connection is about to close.
+      telemetry.onFailure('the ack of a ping', error)
     }
   })
 }

@@ -13,6 +13,9 @@ export const syncStreamsMax = 256
 /** A response up to this size is one packet. A longer one lets other events pass between parts. */
 const shortResponseBytes = 16 * 1024
 
+/** Parts can also be short and take long to make. Other events pass after this time. */
+const turnMaxMs = 8
+
 /** The failure of a sync whose response has paused for too long. */
 class SilenceError extends LampfieldError {
   constructor() {
@@ -71,13 +74,9 @@ export async function respondOn(
   stream: Stream,
   respond: (request: Uint8Array) => Iterable<Uint8Array>,
 ): Promise<void> {
-  try {
-    for await (const request of decode(stream)) {
-      await pipe(respond(request.subarray()), encode, sendTo(stream))
-      return
-    }
-  } catch (error) {
-    stream.abort(error as Error)
+  for await (const request of decode(stream)) {
+    await pipe(respond(request.subarray()), encode, sendTo(stream))
+    return
   }
 }
 
@@ -99,13 +98,17 @@ const decode = (stream: Stream): AsyncIterable<Part> =>
 function sendTo(stream: Stream) {
   return async (source: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> => {
     let bytes = 0
+    let turnEndsAt = performance.now() + turnMaxMs
     for await (const part of source) {
       stream.send(part)
       // Trap: each window update is a drain, also one that is smaller than the bytes that wait.
       while (stream.writableNeedsDrain) await stream.onDrain()
 
       bytes += part.length
-      if (bytes > shortResponseBytes) await setImmediate()
+      if (bytes <= shortResponseBytes && performance.now() < turnEndsAt) continue
+
+      await setImmediate()
+      turnEndsAt = performance.now() + turnMaxMs
     }
     await stream.close()
   }

@@ -22,7 +22,7 @@ import { Stamper } from './lasting/stamper.ts'
 import { Lifetimes, type Lifetime } from './lifetimes.ts'
 import type { Replica } from './replica.ts'
 
-/** A deletion stays in the own feed for so long, which brings it to the live nodes. */
+/** A tombstone stays in the own feed for this time, which brings it to the live nodes. */
 const deletionMs = 60_000
 
 export interface WriteOptions extends Lifetime {
@@ -128,15 +128,25 @@ export class Author {
    * set.
    */
   async withdraw(channel: AnyChannel, key: string): Promise<boolean> {
-    const { own, replica } = this.#parts
-    if (isLasting(channel, key)) {
-      if (replica.states.get(channel.name)?.get(key) === undefined) return false
-      await this.#delete(channel, key, this.#nextTime(channel, key))
-    } else {
-      if (own.get(channel.name, key) === undefined) return false
-      await this.#replace(channel, key, undefined)
+    const { own, replica, lasting } = this.#parts
+    if (!isLasting(channel, key)) {
+      const wasSet = own.hasValue(channel.name, key)
+      if (wasSet) await this.#replace(channel, key, undefined)
+      return wasSet
     }
-    return true
+
+    // A value that is only hidden gets a tombstone too, or a slow clock would show it again.
+    const wasShown = replica.states.get(channel.name)?.get(key) !== undefined
+    const hasValue = lasting.winnerOf(channel.name, key)?.kind === 'value'
+    if (hasValue) await this.#delete(channel, key, this.#nextTime(channel, key))
+    return wasShown
+  }
+
+  /** Deletes the lasting values that were set with a signal, as its abort would. */
+  endBoundValues(): void {
+    for (const key of this.#lifetimes.keys()) {
+      if (this.#parts.lasting.concerns(key)) this.#onLifetimeOver(key)
+    }
   }
 
   onUnsettled({ channel, key }: Key): void {
@@ -144,8 +154,8 @@ export class Author {
   }
 
   /**
-   * Deletes the values that were bound to an earlier run, and takes the entries of deleted keys out
-   * of the own feed. Call it now and then.
+   * Deletes the values that were bound to an earlier run, and takes the entries of deleted and
+   * expired keys out of the own feed. Call it now and then.
    */
   *tidy(): Work {
     const now = this.#parts.settings.clock.now()
@@ -175,8 +185,8 @@ export class Author {
     const winner = lasting.winnerOf(channel.name, key)
     if (winner?.kind === 'value') {
       if (winner.isBound && this.#stamper.isEarlierRun(winner.writer)) this.#endValue(channel, key)
-      // A value that a wall clock hides can be shown again, so its entry stays.
-      return
+      // The register keeps a hidden value, so its entry can go. A signal still needs the entry.
+      if (winner.isBound || lasting.valueOf(channel.name, key) !== undefined) return
     }
 
     const entry = own.get(channel.name, key)
@@ -221,13 +231,13 @@ export class Author {
 
   #demandRoom(channel: AnyChannel, key: string): void {
     const { own, lasting, entryLimit } = this.#parts
-    if (entryLimit.isFarFromFull || own.get(channel.name, key) !== undefined) return
+    if (entryLimit.isFarFromFull || own.hasValue(channel.name, key)) return
     entryLimit.demandRoom(key, {
       isNewToCluster: lasting.winnerOf(channel.name, key) === undefined,
     })
   }
 
-  /** Now, and later than all known entries of the key. */
+  /** A hybrid logical clock for each key: now, and later than all its known entries. */
   #nextTime(channel: AnyChannel, key: string): number {
     const { settings, replica } = this.#parts
     return Math.max(settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)

@@ -1,7 +1,6 @@
 /** What the parts of this folder tell the engine and each other. */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import type { Via } from '../feed/feed-copy.ts'
-import type { MembershipEvent } from '../membership/events.ts'
 import type { Evidence } from '../membership/liveness/failure-detector.ts'
 import type { Member } from '../membership/member.ts'
 
@@ -10,16 +9,33 @@ export interface Delivery extends Evidence {
   readonly via: Via
 }
 
+/** Why a sync happens, as the debug log prints it. */
+export type Trigger =
+  | 'new connection'
+  | 'joining'
+  | 'periodic'
+  /** A head has shown updates that this node lacks. */
+  | 'gap'
+  | 'late heartbeat'
+  | 'members differ'
+  | 'clocks differ'
+  | 'member gone'
+  | 'lasting values differ'
+  /** The peer has found a difference in a sync of its own. This one causes no further one. */
+  | 'return'
+  | 'check'
+  | 'round trip'
+  | 'drain'
+  | 'hand-over'
+
 export type ReplicationEvent =
   | StateEvent
-  | Extract<MembershipEvent, { readonly type: 'sync-wanted' }>
-  /** A neighbour has asked for lasting values, and has some that this node lacks. */
-  | { readonly type: 'return-sync-wanted'; readonly peer: string }
+  | { readonly type: 'sync-wanted'; readonly peer: string; readonly trigger: Trigger }
   /** A member has published the digest of its live members. */
   | { readonly type: 'view-heard'; readonly member: Member; readonly view: number }
   /** A lasting key has lost its value, or has got one that is bound to a run. */
   | { readonly type: 'lasting-key-unsettled'; readonly channel: string; readonly key: string }
-  /** The clock of a neighbour has been set. */
+  /** The clock of a neighbour has been set, or has begun to be used. */
   | { readonly type: 'clock-moved' }
   /** A member has a new description. */
   | { readonly type: 'described'; readonly member: Member }

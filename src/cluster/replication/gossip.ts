@@ -4,6 +4,7 @@
  */
 import { pause, type Cancel, type Clock } from '../environment.ts'
 import type { EventSink } from '../event-queue.ts'
+import { compress } from '../feed/codec.ts'
 import { GossipMessage, type Goodbye, type Message } from '../feed/messages.ts'
 import { commitMax, type OwnFeed, type Presence } from '../feed/own-feed.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
@@ -38,6 +39,8 @@ export interface GossipParts {
 }
 
 export class Gossip {
+  /** About how many bytes the messages so far have put on the WAN link of each far member. */
+  wanBytes = 0
   readonly #parts: GossipParts
   readonly #own: OwnFeed
   readonly #pace = new Pace()
@@ -81,10 +84,7 @@ export class Gossip {
   /** A published message arrived. Returns whether the neighbours of this node need it from here. */
   onMessage(data: Uint8Array, from: string): boolean {
     const { memberlist, detector, receiver, events } = this.#parts
-    const gossip = decoded(data)
-    if (gossip === undefined) return false
-
-    const { view, ...message } = gossip
+    const { view, ...message } = GossipMessage.decode(data)
     if (!receiver.receive(message, { from, via: 'gossip' })) return false
     detector.onGossip(message, from)
 
@@ -165,12 +165,13 @@ export class Gossip {
    * Every message is also a heartbeat. A separate one follows only if nothing else is published.
    */
   #publish(message: Message): void {
-    const { memberlist, network, clock } = this.#parts
+    const { memberlist, detector, network, clock } = this.#parts
     const gossip = { view: memberlist.view, ...message }
     const whole = GossipMessage.encode(gossip)
-    const fits =
-      whole.length <= messageMaxBytes.far ||
-      (whole.length <= messageMaxBytes.near && memberlist.farNeighbours().length === 0)
+    const isTooLargeForWan = whole.length > messageMaxBytes.far && detector.farMembers().length > 0
+    this.wanBytes += isTooLargeForWan ? compress(whole).length : whole.length
+
+    const fits = !isTooLargeForWan && whole.length <= messageMaxBytes.near
     network.publish(
       fits ? whole : GossipMessage.encode({ ...gossip, first: gossip.length, updates: [] }),
     )
@@ -178,13 +179,5 @@ export class Gossip {
 
     this.#cancelHeartbeat()
     this.#cancelHeartbeat = clock.after(memberlist.heartbeatMs, () => this.commit())
-  }
-}
-
-function decoded(data: Uint8Array): GossipMessage | undefined {
-  try {
-    return GossipMessage.decode(data)
-  } catch {
-    return undefined
   }
 }

@@ -32,16 +32,19 @@ export class Inbox {
     return (this.#queues.get(member)?.works.length ?? 0) > 0
   }
 
-  add(member: Member, work: Work): void {
+  /** Returns false if too many messages of the member wait already. */
+  add(member: Member, work: Work): boolean {
     const busy = this.#queues.get(member)
     if (busy !== undefined) {
-      if (busy.works.length < waitingMax) busy.works.push(work)
-      return
+      const hasRoom = busy.works.length < waitingMax
+      if (hasRoom) busy.works.push(work)
+      return hasRoom
     }
 
     const queue: Queue = { works: [], waiters: [] }
     this.#queues.set(member, queue)
     this.#runner.run(this.#workOff(member, work, queue))
+    return true
   }
 
   /** Resolves when no member that has work now has any left. */
@@ -50,9 +53,13 @@ export class Inbox {
     return Promise.all(queues.map(({ waiters }) => new Promise<void>((done) => waiters.push(done))))
   }
 
-  /** Drops what has not begun. */
+  /** Drops what has not begun, and ends all waits. */
   clear(): void {
-    for (const { works } of this.#queues.values()) works.length = 0
+    for (const { works, waiters } of this.#queues.values()) {
+      works.length = 0
+      for (const done of waiters) done()
+    }
+    this.#queues.clear()
   }
 
   *#workOff(member: Member, first: Work, { works, waiters }: Queue): Work {

@@ -8,6 +8,7 @@ export interface Lifetime {
 }
 
 interface Running {
+  readonly key: Key
   /** Milliseconds since 1970. */
   readonly expiresAt: number | undefined
   readonly cancel: Cancel
@@ -22,6 +23,10 @@ export class Lifetimes {
   constructor(clock: Clock, onEnd: (key: Key) => void) {
     this.#clock = clock
     this.#onEnd = onEnd
+  }
+
+  keys(): Key[] {
+    return Array.from(this.#running.values(), ({ key }) => key)
   }
 
   expiresAt(key: Key): number | undefined {
@@ -47,7 +52,7 @@ export class Lifetimes {
     signal?.addEventListener('abort', end)
 
     const expiresAt = ttlMs === undefined ? undefined : Math.round(this.#clock.wallMs() + ttlMs)
-    this.#running.set(id, { expiresAt, cancel })
+    this.#running.set(id, { key, expiresAt, cancel })
   }
 
   stop(): void {

@@ -1,6 +1,15 @@
 /**
  * Takes the signed messages of other nodes, from gossip and from syncs. Their heads go to the
  * failure detector at once, and their updates to the replica in turn.
+ *
+ * A copy that another node passes on can be older or newer than what its author says:
+ *
+ * 1. A publishes RINGING with heartbeat 20, and C stores it.
+ * 2. A's machine is restored from a snapshot with heartbeat 10, and connects with this node.
+ * 3. C passes its copy on. It is the longer one, and its RINGING is no longer true.
+ *
+ * So the head of a connected author overrules all copies. If C comes first, A's lower heartbeat
+ * does not activate the copy. A learns of heartbeat 20 in its next sync, and continues after it.
  */
 import type { EventSink, Work } from '../event-queue.ts'
 import { Head, type Message } from '../feed/messages.ts'
@@ -8,6 +17,7 @@ import type { Evidence, FailureDetector } from '../membership/liveness/failure-d
 import type { OtherMember } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import type { Network } from '../network/network.ts'
+import type { DropReason, Telemetry } from '../telemetry.ts'
 import type { EntryLimit } from './entry-limit.ts'
 import type { Delivery, ReplicationEvent } from './events.ts'
 import { Inbox } from './inbox.ts'
@@ -20,6 +30,7 @@ export interface ReceiverParts {
   readonly entryLimit: EntryLimit
   readonly network: Pick<Network, 'graft'>
   readonly events: EventSink<ReplicationEvent>
+  readonly telemetry: Telemetry
 }
 
 export class Receiver {
@@ -43,7 +54,10 @@ export class Receiver {
   /** Returns whether the message is a genuine one of another node. */
   receive(message: Message, delivery: Delivery): boolean {
     const { memberlist, detector } = this.#parts
-    if (!this.#isGenuine(message, delivery.from)) return false
+    if (!this.#isGenuine(message, delivery.from)) {
+      this.#drop('signature', delivery)
+      return false
+    }
 
     const member = memberlist.getOrAdd(message.peer)
     const isFromAuthor = delivery.from === message.peer
@@ -54,7 +68,8 @@ export class Receiver {
     if (!isPassedOn) this.receiveHead(member, message, { from: delivery.from })
     else if (delivery.date !== undefined) this.receiveHead(member, message, delivery)
 
-    this.#inbox.add(member, this.#apply(member, message, delivery))
+    const isQueued = this.#inbox.add(member, this.#apply(member, message, delivery))
+    if (!isQueued) this.#drop('limit', delivery)
     return true
   }
 
@@ -107,15 +122,24 @@ export class Receiver {
 
     const isTooLarge = entryLimit.isTooLarge(member)
     if (isTooLarge !== member.feed.isIgnored) replica.setIgnored(member, isTooLarge)
-    if (isTooLarge) return
+    if (isTooLarge) return this.#drop('limit', delivery)
 
-    yield* replica.apply(member, message, delivery)
+    const receipt = yield* replica.apply(member, message, delivery)
+    if (receipt === 'wrong-hash') this.#drop('hash', delivery)
+    if (receipt === 'malformed') this.#drop('undecodable', delivery)
     if (member.feed.isComplete || this.#inbox.hasMore(member)) return
 
     // After a sync only the author is sure to have more. Without a connection with it, its next
     // heartbeat leads to another sync.
-    if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from })
-    else if (member.isConnected) events.emit({ type: 'sync-wanted', peer: member.peer })
+    if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' })
+    else if (member.isConnected) {
+      events.emit({ type: 'sync-wanted', peer: member.peer, trigger: 'gap' })
+    }
+  }
+
+  #drop(reason: DropReason, { from }: Delivery): void {
+    const { memberlist, telemetry } = this.#parts
+    telemetry.onDrop(reason, memberlist.labelOf(from))
   }
 }
 

@@ -7,8 +7,9 @@ import type { AnyChannel } from '../../model/channel.ts'
 import { derivedEntityId, type EntityId } from '../../model/entity-id.ts'
 import type { Cancel } from '../environment.ts'
 import { EventQueue } from '../event-queue.ts'
+import { UndecodableError } from '../feed/codec.ts'
 import type { Goodbye } from '../feed/messages.ts'
-import type { Member } from '../membership/member.ts'
+import { labelOf, type Member } from '../membership/member.ts'
 import { interfaceEntityId } from '../network/identity.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import type { Settings } from '../options.ts'
@@ -34,11 +35,13 @@ export class Engine {
   #run: Run
   /** The option `peers`. */
   #peers: readonly string[]
-  #hasLeft = false
   #cancelTick: Cancel = () => {}
 
   constructor(settings: Settings, store: NodeStore, role: Readonly<Role>, listeners: Listeners) {
-    this.#events = new EventQueue(settings.clock, (event) => this.#handle(event))
+    this.#events = new EventQueue(settings.clock, {
+      onEvent: (event) => this.#handle(event),
+      onError: (error) => this.parts.telemetry.onBug('the event queue', error),
+    })
     this.parts = createParts(settings, store, this.#events)
     this.#description = new SelfDescription({ ...this.parts, role })
     this.#reporter = new Reporter(this.parts, listeners)
@@ -98,19 +101,34 @@ export class Engine {
   /** Tells the other nodes, and closes the network. The store stays open. */
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
     const { network, detector, dialler, lasting, receiver, gossip, author } = this.parts
-    const { scheduler, readiness } = this.parts
+    const { scheduler, drain, readiness } = this.parts
     const handOver = handOverMs > 0 ? new HandOver(this.parts, handOverMs) : undefined
-    if (handOver !== undefined) await handOver.passOnValues()
+    if (handOver !== undefined) {
+      this.#endBoundValues(returnMs)
+      await handOver.passOnValues()
+    }
 
+    this.#endBoundValues(returnMs)
     this.#leaving.abort()
     author.stop()
     gossip.stop(goodbyeOf(returnMs))
     if (handOver !== undefined) await handOver.repeatGoodbye()
 
     this.#cancelTick()
-    for (const part of [receiver, lasting, scheduler, detector, dialler, readiness]) part.stop()
-    await network.stop(returnMs)
-    this.#hasLeft = true
+    for (const part of [lasting, scheduler, drain, detector, dialler, readiness]) part.stop()
+    try {
+      await network.stop(returnMs)
+    } finally {
+      this.#events.stop()
+      receiver.stop()
+    }
+  }
+
+  /** After a planned restart the next run ends them, and can set them again without a gap. */
+  #endBoundValues(returnMs: number): void {
+    const { memberlist, author } = this.parts
+    const hasNextRun = returnMs > 0 && memberlist.self.description?.isTemporary !== true
+    if (!hasNextRun) author.endBoundValues()
   }
 
   // Inputs of the application
@@ -163,10 +181,10 @@ export class Engine {
   // Inputs of the network
 
   #networkHandlers(): NetworkHandlers {
-    const { memberlist, detector, dialler, diagnosis, gossip, server } = this.parts
+    const { memberlist, detector, dialler, diagnosis } = this.parts
     return {
-      onMessage: (data, from) => this.#input(() => gossip.onMessage(data, from)),
-      onRequest: (peer, data) => this.#input(() => server.respond(peer, data)),
+      onMessage: (data, from) => this.#onMessage(data, from),
+      onRequest: (peer, data) => this.#onRequest(peer, data),
       onConnect: (peer, handshakeMs) => {
         this.#input(() => this.#onConnect(memberlist.getOrAdd(peer), handshakeMs))
       },
@@ -188,26 +206,59 @@ export class Engine {
     }
   }
 
+  #onMessage(data: Uint8Array, from: string): boolean {
+    try {
+      return this.#input(() => this.parts.gossip.onMessage(data, from))
+    } catch (error) {
+      this.#reportFailedInput(from, error)
+      return false
+    }
+  }
+
+  *#onRequest(peer: string, data: Uint8Array): Generator<Uint8Array> {
+    const { server, readiness } = this.parts
+    try {
+      yield* this.#input(() => server.respond(peer, data, readiness.stageFor(peer)))
+    } catch (cause) {
+      this.#reportFailedInput(peer, cause)
+      // The peer must not take the parts so far for the whole response.
+      throw new Error('the request could not be answered', { cause })
+    }
+  }
+
+  /** libp2p would discard the error of a handler. */
+  #reportFailedInput(peer: string, error: unknown): void {
+    const { memberlist, telemetry } = this.parts
+    const label = memberlist.labelOf(peer)
+    if (error instanceof UndecodableError) telemetry.onDrop('undecodable', label)
+    else telemetry.onBug(`a message from ${label}`, error)
+  }
+
   #onConnect(member: Member, handshakeMs: number | undefined): void {
-    const { detector, dialler, gossip, scheduler } = this.parts
+    const { detector, dialler, gossip, scheduler, telemetry } = this.parts
+    telemetry.debug(`connected with ${labelOf(member)}`)
     dialler.onConnect(member)
     detector.onConnect(member, handshakeMs)
-    scheduler.request(member.peer)
+    scheduler.request('new connection', member.peer)
     // The servers behind a far one have missed this node for long.
     if (member.health.link?.isNear === false) gossip.commitSoon()
   }
 
   #onDisconnect(member: Member, host: string): void {
-    const { detector, dialler, client } = this.parts
+    const { detector, dialler, client, drain, telemetry } = this.parts
+    telemetry.debug(`disconnected from ${labelOf(member)} at ${host}`)
+    drain.onDisconnect(member)
     client.onDisconnect(member)
     detector.onDisconnect(member)
     dialler.onDisconnect(member, host)
   }
 
   #onGreeting(member: Member, isAck: boolean, roundTripMs: number | undefined): void {
-    const { detector } = this.parts
-    if (!isAck) detector.onPing(member)
-    else if (roundTripMs === undefined) detector.onMessage(member)
+    const { detector, drain } = this.parts
+    if (!isAck) return detector.onPing(member)
+
+    drain.onAck(member, roundTripMs ?? 0)
+    if (roundTripMs === undefined) detector.onMessage(member)
     else detector.onAck(member, roundTripMs)
   }
 
@@ -240,14 +291,18 @@ export class Engine {
         return this.#reporter.reportState(event)
 
       case 'status-changed':
+        this.#reporter.reportVerdict(event.member)
         replica.activate()
         if (detector.isAccusedHere(event.member)) gossip.commitSoon()
-        return this.#reportMember(event.member)
+        return this.#reporter.reportMember(event.member)
 
       case 'accused':
         return gossip.commitSoon()
 
       case 'connection-dead':
+        this.parts.telemetry.debug(
+          `closing the connection with ${memberlist.labelOf(event.peer)}: ${event.cause}`,
+        )
         return network.disconnect(event.peer)
 
       case 'port-refused': {
@@ -259,16 +314,16 @@ export class Engine {
       case 'described':
         if (event.member.description?.forgets !== undefined) departures.sweep()
         dialler.wake()
-        return this.#reportMember(event.member)
+        return this.#reporter.reportMember(event.member)
 
       case 'activated':
         dialler.wake()
-        return this.#reportMember(event.member)
+        return this.#reporter.reportMember(event.member)
 
       case 'deactivated':
         // The last lasting values of that feed can have reached only some nodes. They pass them on
         // once it is inactive there too.
-        if (gossip.isPublishing) scheduler.requestSoon()
+        if (gossip.isPublishing) scheduler.requestSoon('member gone')
         return
 
       case 'lasting-key-unsettled':
@@ -281,15 +336,11 @@ export class Engine {
         return scheduler.onView(event.member, event.view)
 
       case 'sync-wanted':
-        return scheduler.request(event.peer)
+        return scheduler.request(event.trigger, event.peer)
 
-      case 'return-sync-wanted':
-        return scheduler.request(event.peer, 'return')
+      case 'evidence-wanted':
+        return scheduler.request('late heartbeat', event.peer)
     }
-  }
-
-  #reportMember(member: Member): void {
-    if (!this.#hasLeft) this.#reporter.reportMember(member)
   }
 
   // Maintenance

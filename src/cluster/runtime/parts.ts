@@ -12,6 +12,7 @@ import { Roster } from '../membership/roster.ts'
 import { Libp2pNetwork } from '../network/libp2p-network.ts'
 import type { Network } from '../network/network.ts'
 import type { Settings } from '../options.ts'
+import { Telemetry } from '../telemetry.ts'
 import { Readiness } from './readiness.ts'
 import { Author } from '../replication/author.ts'
 import { EntryLimit } from '../replication/entry-limit.ts'
@@ -34,8 +35,10 @@ export type Parts = Readonly<ReturnType<typeof createParts>>
 
 export function createParts(settings: Settings, store: NodeStore, events: EventSink<EngineEvent>) {
   const { clock } = settings
+  const telemetry = new Telemetry(settings.log, clock)
   const network: Network =
-    settings.network?.() ?? new Libp2pNetwork({ ...settings, hasSecondPort: store.hasSecondPort })
+    settings.network?.() ??
+    new Libp2pNetwork({ ...settings, hasSecondPort: store.hasSecondPort }, telemetry)
   const own = new OwnFeed(settings.identity())
   const incarnation = Math.max(clock.wallMs(), store.incarnation + 1)
 
@@ -43,7 +46,7 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   const detector = new FailureDetector(memberlist, network, clock, events)
   const departures = new Departures(memberlist, detector, clock)
   const roster = new Roster(memberlist, store)
-  const dialler = new Dialler(memberlist, network, clock, events)
+  const dialler = new Dialler(memberlist, network, clock, events, telemetry)
   const diagnosis = new Diagnosis({
     memberlist,
     dialler,
@@ -62,7 +65,15 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   const lasting = new LastingValues({ states, memberlist, store, clock, events })
   const replica = new Replica(states, memberlist, departures, lasting, events)
   const entryLimit = new EntryLimit(memberlist, settings.entriesMax)
-  const receiver = new Receiver({ memberlist, detector, replica, entryLimit, network, events })
+  const receiver = new Receiver({
+    memberlist,
+    detector,
+    replica,
+    entryLimit,
+    network,
+    events,
+    telemetry,
+  })
   const gossip = new Gossip({ memberlist, detector, receiver, network, clock, events })
   const author = new Author({
     settings,
@@ -79,9 +90,9 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   const digests = new DigestExchange({ memberlist, states, lasting, clock, events })
   const bothSides = { memberlist, receiver, gossip, exchange, digests, clock, events }
   const server = new SyncServer({ ...bothSides, states })
-  const client = new SyncClient({ ...bothSides, lasting, detector, dialler, network })
+  const client = new SyncClient({ ...bothSides, detector, dialler, network, telemetry })
   const scheduler = new SyncScheduler({ memberlist, detector, client, clock })
-  const drain = new Drain({ memberlist, gossip, client, clock })
+  const drain = new Drain({ memberlist, detector, gossip, client, network, clock })
 
   const { seeds } = dialler
   const readiness = new Readiness({
@@ -94,9 +105,10 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
     scheduler,
     store,
     clock,
+    telemetry,
   })
 
-  const surroundings = { settings, clock, store, network, incarnation }
+  const surroundings = { settings, clock, store, network, telemetry, incarnation }
   const membership = { memberlist, detector, departures, roster, dialler, diagnosis }
   const replication = { lasting, replica, entryLimit, receiver, gossip, author }
   const sync = { server, client, scheduler, drain }

@@ -1,40 +1,56 @@
 /**
  * Decides when a node that starts has joined: when it knows what the others know, or has given them
  * the time that their links need.
+ *
+ * A complete sync proves that only if the neighbour has joined itself:
+ *
+ * 1. B and C are new, and start together in a branch. B has the head office as its seed.
+ * 2. They find each other within milliseconds, and their sync brings nothing.
+ * 3. B's dial and its sync across the WAN link take many seconds.
+ *
+ * So B waits for its seed, and tells C that it is `fetching`. C asks again until that is over.
  */
 import { every, type Cancel, type Clock } from '../environment.ts'
+import type { Stage } from '../feed/messages.ts'
 import type { Diagnosis } from '../membership/connectivity/diagnosis.ts'
 import type { Seeds } from '../membership/connectivity/seeds.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import { isLive } from '../membership/liveness/health.ts'
 import { wanTimeoutRangeMs } from '../membership/liveness/timeouts.ts'
-import type { Member } from '../membership/member.ts'
+import { isDescribed, type Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import { limits } from '../network/limits.ts'
 import type { Replica } from '../replication/replica.ts'
 import type { SyncClient } from '../replication/sync/client.ts'
 import type { SyncScheduler } from '../replication/sync/scheduler.ts'
 import type { NodeStore } from '../storage/node-store.ts'
+import type { Telemetry } from '../telemetry.ts'
 
 /** A node that starts looks so often whether it has joined. */
 const lookMs = 25
+
+/** A neighbour that this node waits for is asked again after this time. */
+const repeatMs = 200
 
 export interface ReadinessParts {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf'>
   readonly replica: Pick<Replica, 'isSwitching'>
-  readonly seeds: Pick<Seeds, 'isConnecting'>
+  readonly seeds: Pick<Seeds, 'isConnecting' | 'isInFirstDial'>
   readonly diagnosis: Pick<Diagnosis, 'stalled'>
   readonly client: Pick<SyncClient, 'firstSyncAt'>
-  readonly scheduler: Pick<SyncScheduler, 'isSyncing'>
+  readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request'>
   readonly store: Pick<NodeStore, 'far' | 'keepFar'>
   readonly clock: Clock
+  readonly telemetry: Telemetry
 }
 
 export class Readiness {
   readonly #parts: ReadinessParts
   /** When this node was ready to meet others. */
   #startedAt = Number.POSITIVE_INFINITY
+  /** When it last asked a neighbour again. */
+  #askedAt = Number.NEGATIVE_INFINITY
   #hasJoined = false
   #cancelLooks: Cancel = () => {}
 
@@ -47,13 +63,20 @@ export class Readiness {
     return this.#hasJoined
   }
 
+  /** What this node tells a neighbour. It expects nothing from that one, or both would wait. */
+  stageFor(asker: string): Stage {
+    if (this.#hasJoined) return 'joined'
+
+    const others = this.#possibleSources().filter(({ peer }) => peer !== asker)
+    const isFetching =
+      this.#awaitsSeed(asker) || others.some((member) => isAhead(member) || isUnasked(member))
+    return isFetching ? 'fetching' : 'searching'
+  }
+
   start(): void {
     const { clock } = this.#parts
     this.#startedAt = clock.now()
-    this.#cancelLooks = every(clock, lookMs, () => {
-      this.#hasJoined = this.#hasCaughtUp(clock.now())
-      if (this.#hasJoined) this.#cancelLooks()
-    })
+    this.#cancelLooks = every(clock, lookMs, () => this.#look(clock.now()))
   }
 
   stop(): void {
@@ -79,12 +102,42 @@ export class Readiness {
     store.keepFar(timeouts)
   }
 
-  #hasCaughtUp(now: number): boolean {
+  #look(now: number): void {
+    const { scheduler, telemetry } = this.#parts
+    const sources = this.#possibleSources()
+    const hasMetCluster = sources.some(({ sync }) => sync.stage === 'joined')
+
+    const awaited = sources.find(
+      (member) => isAhead(member) || (!hasMetCluster && mayBringValues(member)),
+    )
+    if (awaited !== undefined) {
+      const isDue = awaited.isConnected && now >= this.#askedAt + repeatMs
+      if (scheduler.isSyncing || !isDue) return
+
+      this.#askedAt = now
+      scheduler.request('joining', awaited.peer)
+      return
+    }
+
+    if (!hasMetCluster && this.#awaitsSeed()) return
+    if (!this.#hasAllFeeds(sources, now)) return
+
+    this.#hasJoined = true
+    this.#cancelLooks()
+    telemetry.debug(`this node is ready after ${Math.round(now - this.#startedAt)} ms`)
+  }
+
+  #awaitsSeed(...reached: readonly string[]): boolean {
+    const { memberlist, seeds } = this.#parts
+    const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
+    return seeds.isInFirstDial([...connected, ...reached])
+  }
+
+  #hasAllFeeds(members: readonly Member[], now: number): boolean {
     const { memberlist, replica, seeds, client, scheduler, store } = this.#parts
     if (replica.isSwitching) return false
 
     const { firstSyncAt } = client
-    const members = this.#possibleSources()
     const feeds = memberlist.all().map(({ feed }) => feed)
     const known = new Set(
       feeds.filter((feed) => feed.isActive && feed.isComplete).map(({ entity }) => entity),
@@ -101,9 +154,12 @@ export class Readiness {
     // At first this node also waits for members that discovery found, or that others passed on.
     // Later these have stopped, or cannot be reached.
     const isEarly = now < Math.max(this.#startedAt, firstSyncAt ?? 0) + limits.aloneMs
-    const awaited = members.filter((member) =>
-      member.status === 'unheard' ? isEarly || member.isConnected : isLive(member),
-    )
+    const awaited = members.filter((member) => {
+      if (member.status === 'unheard') return isEarly || member.isConnected
+      // The feed of a run that has stopped comes with a sync, or never.
+      const isLost = member.health.returnsAt !== undefined && !isDescribed(member)
+      return isLive(member) && !(isLost && firstSyncAt !== undefined)
+    })
     const isUnsettled = awaited.length === 0 || scheduler.isSyncing || awaited.some(isOpening)
     if (isEarly && isUnsettled) return false
 
@@ -121,6 +177,16 @@ export class Readiness {
       .filter((member) => !member.feed.isIgnored && !stalled.includes(member))
   }
 }
+
+/** After a sync that was cut off, this node waits until the member is dead or relayed. */
+const isAhead = ({ sync, isConnected, status }: Member): boolean =>
+  sync.isAhead && (isConnected || status === 'suspect')
+
+const isUnasked = ({ sync, isConnected }: Member): boolean =>
+  isConnected && sync.stage === undefined
+
+const mayBringValues = (member: Member): boolean =>
+  isUnasked(member) || (member.isConnected && member.sync.stage === 'fetching')
 
 /** A sync brings the states of a neighbour before its connection is open. */
 const isOpening = ({ contact, isConnected, status }: Member): boolean =>

@@ -4,7 +4,7 @@ import { copyOf } from '../../model/value.ts'
 import { alarmsOf } from '../inspection/alarms.ts'
 import type { Inspected } from '../inspection/inspected.ts'
 import { channelsOf, reasonOf, speakerOf, statusOf } from '../inspection/members.ts'
-import { isDescribed, serverOf, type Member } from '../membership/member.ts'
+import { isDescribed, labelOf, serverOf, type Member } from '../membership/member.ts'
 import type { Alarm, MemberStatus, NodeEvents } from '../views.ts'
 
 /** Where the events of a run go. */
@@ -37,12 +37,24 @@ export class Reporter {
 
     if (event.type === 'change') {
       const { before, after, by } = event
-      this.#listeners.emit('change', { channel, key, before, after: copyOf(after), by })
+      this.#listeners.emit('change', {
+        channel,
+        key,
+        before: copyOf(before),
+        after: copyOf(after),
+        by,
+      })
     } else if (this.#listeners.has('entry')) {
       const { entity, entry } = event
       const time = entry?.time ?? clock.wallMs()
       this.#listeners.emit('entry', { channel, key, entity, value: copyOf(entry?.value), time })
     }
+  }
+
+  /** Logs the new status of a run, with its reason in the table of `src/README.md`. */
+  reportVerdict(member: Member): void {
+    const { status, reason } = member.health.verdict
+    this.#node.telemetry.debug(`status of ${labelOf(member)}: ${status} (${reason})`)
   }
 
   /**

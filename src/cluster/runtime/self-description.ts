@@ -1,6 +1,6 @@
 /** Keeps the description of this node up to date in its feed. */
 import type { EntityId } from '../../model/entity-id.ts'
-import { messageOf } from '../../model/value.ts'
+import { messageOf } from '../../model/error.ts'
 import { descriptionKey } from '../feed/feed.ts'
 import type { Departures } from '../membership/departures.ts'
 import {

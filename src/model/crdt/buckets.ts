@@ -1,6 +1,7 @@
 /**
- * The versions and retired ranges of one channel, spread over 64 groups of 64 buckets. The whole,
- * each group and each bucket have a checksum, so two nodes find their differences from the top.
+ * A hash tree of three levels: the versions and retired ranges of one channel, in 64 groups of 64
+ * buckets. The root, each group and each bucket have a checksum, so two nodes find their
+ * differences from the top.
  */
 import { checksumOf } from '../checksum.ts'
 import type { Range } from './retired.ts'

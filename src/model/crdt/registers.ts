@@ -1,20 +1,25 @@
 /**
- * The lasting keys of one channel, as a CRDT: the newest versions of each key, and the set of
- * retired dots, which only grows.
+ * The lasting keys of one channel, as a map of last-writer-wins registers: the newest versions of
+ * each key, and the set of retired dots. That set is a causal context, and only grows.
  *
  * A version that loses against another one is retired, and never takes effect again. The absence of
  * a version means nothing: any part of one state can be merged into another one, and an empty disk
  * deletes nothing.
  *
- * A deletion is a version too, so it also defeats older writes that its node never saw. It can be
- * forgotten, because its victims stay retired.
+ * A tombstone is a version too, so it also defeats older writes that its node never saw. It can be
+ * forgotten, because its victims stay retired:
+ *
+ * 1. A writes `night` with the dot A:1. C stores it, and is switched off.
+ * 2. B deletes the key. The tombstone wins, and A:1 is retired.
+ * 3. After 10,000 newer tombstones, all running nodes forget this one.
+ * 4. C returns with `night`. The others refuse A:1, and C drops it when it gets their range.
  *
  * The merge needs no definition of the channel, so every node can relay it. Different values with
  * the same time are all kept for the reader.
  */
 import { Buckets } from './buckets.ts'
 import { gapsOf, RetiredDots, type Growth, type Range } from './retired.ts'
-import { compareVersions, noWriter, type Version } from './version.ts'
+import { compareVersions, noWriter, type Dot, type Version } from './version.ts'
 
 /** Deletions are retired by their time, as if that were a serial number of this writer. */
 export const deleter = '-'
@@ -46,6 +51,10 @@ export class Registers {
     return this.buckets.get(key)
   }
 
+  hasRetired({ writer, serial }: Dot): boolean {
+    return this.#retired.has(writer, serial)
+  }
+
   /** The range that forgets all but the newest `count` deletions, if there are more. */
   surplus(count: number): Range | undefined {
     if (this.#deletions.size <= count) return undefined
@@ -67,7 +76,7 @@ export class Registers {
     const losers = held.filter((each) => !tied.includes(each))
     for (const loser of losers) this.#defeat(loser, version)
 
-    // A retired version still defeats older ones.
+    // A retired version still defeats older ones, since what retired it was newer than both.
     const isRetired = this.#isRetired(version)
     if (isRetired && losers.length === 0) return false
 

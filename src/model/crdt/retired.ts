@@ -1,4 +1,7 @@
-/** A set of dots that only grows. It is stored as ranges, so a million dots can take one record. */
+/**
+ * The causal context of the registers: a set of dots that only grows. It is stored as ranges, so a
+ * million dots can take one record.
+ */
 
 /** The serial numbers of one writer from `first` to `last`. */
 export interface Range {

@@ -62,6 +62,7 @@ export interface Value extends Identified {
   readonly expiry: Expiry | undefined
 }
 
+/** A tombstone. */
 export interface Deletion extends Identified {
   readonly kind: 'deletion'
 }

@@ -6,6 +6,7 @@ import { Timer, type Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
 import { elsewhereFirst } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
+import type { Telemetry } from '../../telemetry.ts'
 import type { MembershipEvent } from '../events.ts'
 import { isLive } from '../liveness/health.ts'
 import type { Member } from '../member.ts'
@@ -52,13 +53,14 @@ export class Dialler {
     network: DiallerNetwork,
     clock: Clock,
     events: EventSink<MembershipEvent>,
+    telemetry: Telemetry,
   ) {
     this.#memberlist = memberlist
     this.#network = network
     this.#clock = clock
     this.#events = events
-    this.#dials = new Dials(network, clock)
-    this.seeds = new Seeds(network, this.#dials, clock)
+    this.#dials = new Dials(network, clock, telemetry)
+    this.seeds = new Seeds(network, this.#dials, clock, telemetry)
     this.#timer = new Timer(clock, () => this.#tick())
   }
 

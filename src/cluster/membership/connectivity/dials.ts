@@ -2,6 +2,7 @@
 import type { Clock } from '../../environment.ts'
 import { limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
+import type { Telemetry } from '../../telemetry.ts'
 import type { Link } from '../liveness/link.ts'
 import type { Attempts } from './contact.ts'
 
@@ -26,12 +27,14 @@ export interface Dial {
 export class Dials {
   readonly #network: Pick<Network, 'dial' | 'isArriving'>
   readonly #clock: Clock
+  readonly #telemetry: Telemetry
   /** When each dial began. */
   readonly #underWay = new Map<Dial, number>()
 
-  constructor(network: Pick<Network, 'dial' | 'isArriving'>, clock: Clock) {
+  constructor(network: Pick<Network, 'dial' | 'isArriving'>, clock: Clock, telemetry: Telemetry) {
     this.#network = network
     this.#clock = clock
+    this.#telemetry = telemetry
   }
 
   hasRoomFor(kind: Dial['kind']): boolean {
@@ -67,6 +70,7 @@ export class Dials {
     this.#underWay.set(dial, now)
     const connected = await this.#network.dial(dial.addresses, dial.peer, dial.responseMs)
     this.#underWay.delete(dial)
+    this.#telemetry.onDial(connected === undefined ? 'failed' : 'connected')
     return connected
   }
 }

@@ -4,6 +4,7 @@
 import type { Clock } from '../../environment.ts'
 import { isName } from '../../network/address.ts'
 import type { Network } from '../../network/network.ts'
+import type { Telemetry } from '../../telemetry.ts'
 import type { Attempts } from './contact.ts'
 import { attemptsPerLong, type Dials } from './dials.ts'
 
@@ -36,15 +37,17 @@ export class Seeds {
   readonly #network: Pick<Network, 'lookUp'>
   readonly #dials: Dials
   readonly #clock: Clock
+  readonly #telemetry: Telemetry
   #configured: readonly string[] = []
   #remembered: readonly string[] = []
   #names = new Map<string, Name>()
   #all: readonly Seed[] = []
 
-  constructor(network: Pick<Network, 'lookUp'>, dials: Dials, clock: Clock) {
+  constructor(network: Pick<Network, 'lookUp'>, dials: Dials, clock: Clock, telemetry: Telemetry) {
     this.#network = network
     this.#dials = dials
     this.#clock = clock
+    this.#telemetry = telemetry
   }
 
   get all(): readonly Seed[] {
@@ -64,9 +67,19 @@ export class Seeds {
   get isConnecting(): boolean {
     const isOpening = (seed: Seed): boolean =>
       seed.peer === undefined ? !this.#isUnanswered(seed) : this.#clock.now() < seed.opensUntil
-    return this.#configured.some(
-      (given) => this.#addressesOf(given) === undefined || this.#seedsOf(given).some(isOpening),
-    )
+    return this.#hasConfigured(isOpening)
+  }
+
+  /**
+   * Whether the first dial of a configured server is under way, or has reached one that is not
+   * among these neighbours yet. Unlike `isConnecting`, it is soon false for a dead address.
+   */
+  isInFirstDial(neighbours: readonly string[]): boolean {
+    const isOpening = ({ peer, failures, opensUntil }: Seed): boolean =>
+      peer === undefined
+        ? failures === 0
+        : !neighbours.includes(peer) && this.#clock.now() < opensUntil
+    return this.#hasConfigured(isOpening)
   }
 
   replace(configured: readonly string[], remembered: readonly string[]): void {
@@ -96,8 +109,13 @@ export class Seeds {
 
   async #lookUp(given: string, name: Name): Promise<void> {
     name.lookedUpAt = Number.POSITIVE_INFINITY
-    // The old addresses stay when the name server fails.
-    name.addresses = await this.#network.lookUp?.(given).catch(() => name.addresses ?? [])
+    try {
+      name.addresses = await this.#network.lookUp?.(given)
+    } catch (error) {
+      // The old addresses stay when the name server fails.
+      this.#telemetry.onFailure(`the DNS lookup of ${given}`, error)
+      name.addresses ??= []
+    }
     name.lookedUpAt = this.#clock.now()
     this.#rebuild()
   }
@@ -118,6 +136,13 @@ export class Seeds {
   #addressesOf(given: string): readonly string[] | undefined {
     const name = this.#names.get(given)
     return name === undefined ? [given] : name.addresses
+  }
+
+  /** A name can have any seed until its first look-up has ended. */
+  #hasConfigured(matches: (seed: Seed) => boolean): boolean {
+    return this.#configured.some(
+      (given) => this.#addressesOf(given) === undefined || this.#seedsOf(given).some(matches),
+    )
   }
 
   #seedsOf(given: string): Seed[] {

@@ -29,7 +29,10 @@ export function conflictsOf(all: readonly Member[], self: Member, now: number): 
     if (winner === undefined || rival === undefined) return []
 
     const tookOverAt = Math.max(winner.stoodByAt, rival.stoodByAt) + takeOverMs
-    const conflictAt = Math.max(winner.health.appearedAt + overlapMs, tookOverAt)
+    // The last messages of a run can wait in a buffer, and arrive together after its successor has
+    // appeared. So the overlap counts from when this node knew both to be alive.
+    const bothAliveAt = Math.max(winner.health.statusAt, rival.health.statusAt)
+    const conflictAt = Math.max(bothAliveAt + overlapMs, tookOverAt)
     const rivalHeardAt = rival === self ? now : rival.health.heardAt
     return rivalHeardAt >= conflictAt ? { winner, losers } : []
   })

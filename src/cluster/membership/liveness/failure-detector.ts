@@ -21,7 +21,7 @@ import {
   type Verdict,
 } from './health.ts'
 import { Link } from './link.ts'
-import { closeAtOf, isMissed, nextOnRing, pollFor } from './probing.ts'
+import { closeAtOf, gossipDueAt, isMissed, nextOnRing, pollFor } from './probing.ts'
 import { ring, timeoutsOf, type Distance, type Timeouts } from './timeouts.ts'
 import { Uptime } from './uptime.ts'
 import { deadlinesOf, verdictOf, type Surroundings } from './verdict.ts'
@@ -84,6 +84,11 @@ export class FailureDetector implements Surroundings {
     return distanceOf(health, { isOfSite, slowestMs: this.#slowestMs })
   }
 
+  /** The live members across WAN links, also those behind a relay. */
+  farMembers(): Member[] {
+    return this.#memberlist.live().filter(({ health }) => this.distanceOf(health).kind === 'far')
+  }
+
   timeoutsOf(health: Health): Timeouts {
     return timeoutsOf(health, this.distanceOf(health), this.heartbeatMs)
   }
@@ -126,7 +131,6 @@ export class FailureDetector implements Surroundings {
 
     health.heartbeat = head.heartbeat
     health.intervalMs = head.nextMs
-    if (health.link !== undefined) health.link.heartbeatAt = now
 
     const isNewest = date === undefined || date > health.heardAt
     if (isNewest) this.#recordEvidence(health, now, date)
@@ -153,6 +157,7 @@ export class FailureDetector implements Surroundings {
     const accuser = this.#memberlist.find(author)?.health
     if (accuser === undefined) return
     accuser.publishedHeartbeat = Math.max(accuser.publishedHeartbeat, heartbeat)
+    if (accuser.link !== undefined) accuser.link.gossipAt = this.#uptime.advance()
 
     for (const suspicion of suspects) {
       const member = this.#memberlist.find(suspicion.peer)
@@ -196,10 +201,9 @@ export class FailureDetector implements Surroundings {
 
     // Heartbeats wait in the same queue as acks. If only acks arrive, gossipsub has lost its
     // stream.
-    const heartbeatGapMs = Math.max(this.timeoutsOf(health).quietMs, 3 * health.intervalMs)
-    const isStreamLost = now - roundTripMs > link.heartbeatAt + heartbeatGapMs
+    const isStreamLost = now - roundTripMs > gossipDueAt(health, link, this.timeoutsOf(health))
     if (isLive(health) && isStreamLost) {
-      this.#events.emit({ type: 'connection-dead', peer: member.peer })
+      this.#events.emit({ type: 'connection-dead', peer: member.peer, cause: 'no gossip' })
     }
   }
 
@@ -357,7 +361,7 @@ export class FailureDetector implements Surroundings {
 
     this.#events.emit({ type: 'status-changed', member })
     if (verdict.status === 'dead' && health.isConnected) {
-      this.#events.emit({ type: 'connection-dead', peer: member.peer })
+      this.#events.emit({ type: 'connection-dead', peer: member.peer, cause: 'silence' })
     }
   }
 
@@ -381,7 +385,7 @@ export class FailureDetector implements Surroundings {
     }
 
     if (toPoll.size > 0) this.#polledAt = now
-    for (const peer of toPoll) this.#events.emit({ type: 'sync-wanted', peer })
+    for (const peer of toPoll) this.#events.emit({ type: 'evidence-wanted', peer })
   }
 
   /** Pings a neighbour when that is due, and gives up a silent connection. */
@@ -393,7 +397,7 @@ export class FailureDetector implements Surroundings {
 
     const closeAt = closeAtOf(link, timeouts)
     if (now >= closeAt) {
-      this.#events.emit({ type: 'connection-dead', peer })
+      this.#events.emit({ type: 'connection-dead', peer, cause: 'silence' })
       return
     }
 

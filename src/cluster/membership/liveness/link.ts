@@ -26,8 +26,8 @@ export class Link {
   isNear = false
   /** When any bytes arrived last. */
   dataAt = 0
-  /** When the last heartbeat of the member arrived. */
-  heartbeatAt = 0
+  /** When the last published message of the member arrived. The heads in syncs do not count. */
+  gossipAt = 0
   /** When the oldest ping without an ack was sent. */
   pingedAt: number = never
   pingDueAt: number = never
@@ -47,7 +47,7 @@ export class Link {
 
     this.#openedAt = now
     this.dataAt = now
-    this.heartbeatAt = now
+    this.gossipAt = now
     this.#slowSince = never
     this.pingedAt = never
     this.pingDueAt = this.isNear ? never : now

@@ -23,9 +23,15 @@ export function closeAtOf(link: Link, { closeMs }: Timeouts): number {
   return (link.isNear ? link.pingedAt : link.dataAt) + closeMs
 }
 
+/** A connection that has brought no gossip by this time never will, even if syncs and pings work. */
+export function gossipDueAt({ intervalMs }: Health, link: Link, { quietMs }: Timeouts): number {
+  return link.gossipAt + Math.max(quietMs, 3 * intervalMs)
+}
+
 /** Whether a neighbour gets the pings of the ring although it is not next on it. */
-export function isMissed(member: Health, link: Link, { askMs }: Timeouts, now: number): boolean {
-  return link.isNear && (member.status === 'suspect' || now >= link.dataAt + askMs)
+export function isMissed(member: Health, link: Link, timeouts: Timeouts, now: number): boolean {
+  const dueAt = Math.min(link.dataAt + timeouts.askMs, gossipDueAt(member, link, timeouts))
+  return link.isNear && (member.status === 'suspect' || now >= dueAt)
 }
 
 /** How this node seeks newer evidence of a member without a connection. */

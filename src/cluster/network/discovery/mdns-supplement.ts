@@ -12,6 +12,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import * as dns from 'dns-packet'
 import { every, systemClock, type Cancel } from '../../environment.ts'
+import type { Telemetry } from '../../telemetry.ts'
 import { hostOf, reachable } from '../address.ts'
 import { isPrivate } from '../admission.ts'
 import { isOnNetworkOf, listCards, type Card } from '../interfaces.ts'
@@ -36,6 +37,7 @@ export interface MdnsSupplementOptions {
   readonly serviceTag: string
   readonly cluster: string
   readonly peer: string
+  readonly telemetry: Telemetry
   /** The multiaddresses of this node. Interfaces that have none of them are not used. */
   readonly addresses: () => readonly string[]
   readonly isConnected: (peer: string) => boolean
@@ -111,14 +113,17 @@ export class MdnsSupplement {
       const socket = await MulticastSocket.open(family, {
         onPacket: (data, sender, isOnLink) => this.#onPacket(data, sender, isOnLink),
         onPortTaken: this.#options.onPortTaken,
+        onError: (error) => this.#options.telemetry.onFailure(`mDNS over ${family}`, error),
       })
       if (this.#cancelTicks === undefined) return socket.close()
 
       this.#sockets.set(family, socket)
       // All interfaces are new to this socket.
       this.#cards = []
-    } catch {
-      // The next tick tries again.
+    } catch (error) {
+      // The next tick tries again. Many machines have no IPv6.
+      const isUnsupported = (error as NodeJS.ErrnoException).code === 'EAFNOSUPPORT'
+      if (!isUnsupported) this.#options.telemetry.onFailure(`opening mDNS over ${family}`, error)
     }
   }
 

@@ -12,6 +12,7 @@ import type { PeerDiscovery, PeerInfo, Startable } from '@libp2p/interface'
 import { mdns, type MulticastDNSComponents } from '@libp2p/mdns'
 import { multiaddr, type Multiaddr } from '@multiformats/multiaddr'
 import type { Packet } from 'dns-packet'
+import type { Telemetry } from '../../telemetry.ts'
 import { reachable } from '../address.ts'
 import { isPrivate } from '../admission.ts'
 import { isOnLocalNetwork } from '../interfaces.ts'
@@ -36,6 +37,7 @@ export interface MdnsOptions {
   /** The name of the cluster in DNS records. */
   readonly serviceTag: string
   readonly peer: string
+  readonly telemetry: Telemetry
   /** The multiaddresses of this node. It must not throw. */
   readonly addresses: () => readonly string[]
   readonly neighbourCount: () => number
@@ -74,8 +76,9 @@ export class Mdns implements Startable {
     socket.update = () => {
       try {
         update()
-      } catch {
+      } catch (error) {
         // The timer tries again in five seconds.
+        this.#options.telemetry.onFailure('joining the mDNS group', error)
       }
     }
   }

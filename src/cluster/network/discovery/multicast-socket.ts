@@ -13,18 +13,21 @@ export interface MulticastHandlers {
   onPacket(data: Buffer, sender: string, isOnLink: boolean): void
   /** Another program has bound the port exclusively. The socket can still send. */
   onPortTaken(): void
+  onError(error: unknown): void
 }
 
 export class MulticastSocket {
   readonly #family: Family
   readonly #socket: Socket
+  readonly #handlers: MulticastHandlers
   /**
    * Linux lets a socket join an IPv4 group on 20 interfaces. These sockets join it on the others,
    * and Linux then delivers their packets to the main socket too.
    */
   readonly #extraMembers: Socket[] = []
 
-  private constructor(family: Family, socket: Socket) {
+  private constructor(family: Family, socket: Socket, handlers: MulticastHandlers) {
+    this.#handlers = handlers
     this.#family = family
     this.#socket = socket
   }
@@ -42,11 +45,11 @@ export class MulticastSocket {
     })
 
     // An interface that has gone causes errors until it leaves the list.
-    socket.on('error', () => {})
+    socket.on('error', (error) => handlers.onError(error))
     socket.on('message', (data, { address }) => {
       handlers.onPacket(data, address, canBindGroup || address.includes('%'))
     })
-    return new MulticastSocket(family, socket)
+    return new MulticastSocket(family, socket, handlers)
   }
 
   /** Joins the group on each interface, and sends its packet there. It never rejects. */
@@ -64,9 +67,13 @@ export class MulticastSocket {
       try {
         this.#socket.setMulticastInterface(local)
         this.#join(local)
-        await new Promise((resolve) => this.#socket.send(packetFor(card), mdnsPort, group, resolve))
-      } catch {
+        const error = await new Promise((resolve) =>
+          this.#socket.send(packetFor(card), mdnsPort, group, resolve),
+        )
+        if (error) this.#handlers.onError(error)
+      } catch (error) {
         // The interface has just gone, or its address is not usable yet.
+        this.#handlers.onError(error)
       }
     }
   }

@@ -3,6 +3,7 @@
  * as much time as all other work for a message.
  */
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
+import { isBug } from '../../telemetry.ts'
 import { decorate } from './decorate.ts'
 
 /** The header of a yamux frame. A window update has no body, and its length is the increment. */
@@ -88,8 +89,9 @@ function oneWritePerTurn(connection: MessageStream): Send {
   const writeHeld = (): void => {
     try {
       if (held.length > 0) write()
-    } catch {
+    } catch (error) {
       // The connection has closed, and libp2p reports that.
+      if (isBug(error)) throw error
     }
   }
 

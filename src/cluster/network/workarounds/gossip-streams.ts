@@ -7,16 +7,22 @@
  * then told of the peer again.
  */
 import type { GossipSubComponents } from '@chainsafe/libp2p-gossipsub'
-import type { Connection, Stream, Topology } from '@libp2p/interface'
+import type { Connection, PeerId, Stream, Topology } from '@libp2p/interface'
+import type { Telemetry } from '../../telemetry.ts'
 import { decorate } from './decorate.ts'
 import { limits } from '../limits.ts'
 
 type Registrar = GossipSubComponents['registrar']
 
 export class GossipStreams {
-  /** By peer, the stream that gossipsub has asked for and not taken yet. */
-  readonly #pending = new Map<string, Stream | 'opening'>()
+  readonly #telemetry: Telemetry
+  /** By connection, the stream that gossipsub has asked for and not taken yet. */
+  readonly #pending = new Map<Connection, Stream | 'opening'>()
   #topology: Topology | undefined
+
+  constructor(telemetry: Telemetry) {
+    this.#telemetry = telemetry
+  }
 
   /** The registrar for gossipsub, which gets all its connections from there. */
   registrar(registrar: Registrar): Registrar {
@@ -44,20 +50,28 @@ export class GossipStreams {
   #withoutWaiting(connection: Connection): Connection {
     return decorate(connection, {
       newStream: async (protocols) => {
-        const peer = connection.remotePeer.toString()
-        const pending = this.#pending.get(peer)
-        if (pending === undefined) void this.#open(connection, protocols)
+        const pending = this.#pending.get(connection)
+        if (!this.#isPendingWith(connection.remotePeer)) void this.#open(connection, protocols)
         if (typeof pending !== 'object') throw new Error('the stream is not open yet')
 
-        this.#pending.delete(peer)
+        this.#pending.delete(connection)
         return pending
       },
     })
   }
 
+  /**
+   * Trap: the peer relies on the last stream that it gets, so two open connections must not open
+   * one each. A closed connection holds up no other, although its attempt lasts until its timeout.
+   */
+  #isPendingWith(peer: PeerId): boolean {
+    return [...this.#pending.keys()].some(
+      ({ remotePeer, status }) => status === 'open' && remotePeer.equals(peer),
+    )
+  }
+
   async #open(connection: Connection, protocols: string | string[]): Promise<void> {
-    const peer = connection.remotePeer.toString()
-    this.#pending.set(peer, 'opening')
+    this.#pending.set(connection, 'opening')
 
     try {
       const signal = AbortSignal.timeout(limits.stepMs)
@@ -65,14 +79,15 @@ export class GossipStreams {
       // The connection can close while libp2p records the protocol.
       if (stream.status !== 'open') throw new Error('the stream has closed')
 
-      this.#pending.set(peer, stream)
+      this.#pending.set(connection, stream)
       stream.addEventListener('close', () => {
-        if (this.#pending.get(peer) === stream) this.#pending.delete(peer)
+        if (this.#pending.get(connection) === stream) this.#pending.delete(connection)
       })
       this.#offer(connection)
     } catch (error) {
+      this.#telemetry.onFailure(`opening gossip with ${connection.remotePeer.toString()}`, error)
       // gossipsub does not try again, so the peer needs a new connection.
-      this.#pending.delete(peer)
+      this.#pending.delete(connection)
       if (connection.status === 'open') connection.abort(error as Error)
     }
   }

@@ -8,6 +8,7 @@
  */
 import type { Expiry } from '../../../model/crdt/version.ts'
 import type { Clock } from '../../environment.ts'
+import { isSynced } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 
 /** Clocks that differ by less are equal, since each measurement of them gives another result. */
@@ -70,6 +71,8 @@ export class ExpiryClock {
     const own = this.#clock.wallMs() - this.#clock.now()
     const differing = this.#memberlist
       .neighbours()
+      // An earlier clock shows hidden values again, so the tombstones of its node must come first.
+      .filter((member) => isSynced(member) || (member.sync.wallBaseMs ?? own) > own)
       .flatMap(({ sync }) => sync.wallBaseMs ?? [])
       .filter((base) => Math.abs(base - own) > clockJitterMs)
     return { own, earliest: Math.min(own, ...differing), latest: Math.max(own, ...differing) }

@@ -11,7 +11,7 @@ import type { EntityId } from '../../../model/entity-id.ts'
 import { nameFault } from '../../../model/name.ts'
 import { Registers } from '../../../model/crdt/registers.ts'
 import type { Range } from '../../../model/crdt/retired.ts'
-import { refusalOf } from '../../../model/value.ts'
+import { copyOf, refusalOf } from '../../../model/value.ts'
 import {
   deletionAfter,
   isWrittenAs,
@@ -48,12 +48,6 @@ export interface LastingParts {
   readonly events: EventSink<ReplicationEvent>
 }
 
-/** A key that goes on showing its earlier versions until a sync is complete. */
-interface Withheld extends Key {
-  readonly peer: string
-  readonly shown: readonly Version[]
-}
-
 export class LastingValues {
   readonly expiryClock: ExpiryClock
   readonly #parts: LastingParts
@@ -61,9 +55,6 @@ export class LastingValues {
   readonly #registers = new Map<string, Registers>()
   /** The timer of each key whose value expires. */
   readonly #timers = new Map<string, Key & { readonly cancel: Cancel }>()
-  /** The peers whose syncs are comparing lasting values. */
-  readonly #comparing = new Set<string>()
-  readonly #withheld = new Map<string, Withheld>()
   #isStopped = false
 
   constructor(parts: LastingParts) {
@@ -90,9 +81,7 @@ export class LastingValues {
     const state = this.#parts.states.get(channel)
     if (state === undefined || !isLasting(state.channel, key)) return undefined
 
-    const withheld =
-      this.#withheld.size > 0 ? this.#withheld.get(idOf({ channel, key })) : undefined
-    const versions = withheld?.shown ?? this.#versionsOf({ channel, key })
+    const versions = this.#versionsOf({ channel, key })
     const values = versions
       .filter((version) => version.kind === 'value')
       .filter(({ value }) => refusalOf(state.channel, value) === undefined)
@@ -164,22 +153,14 @@ export class LastingValues {
   }
 
   /** Merges the entry that the feed of another node has of a key. */
-  mergeEntry(feed: Feed, key: Key, { from, via }: Delivery): void {
+  mergeEntry(feed: Feed, key: Key, { via }: Delivery): void {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
     // In a channel that this node lacks, only the stamp shows that a key is lasting.
     if (entry.stamp === undefined && !this.#parts.states.has(key.channel)) return
 
     // Gossip brings an entry when it is written, and a sync at any time before it expires.
-    const version = this.#versionOf(key.key, feed.entity, entry, { isLoose: via === 'sync' })
-    const shown = this.#versionsOf(key)
-    if (!this.#add(key, version)) return
-
-    const isComparing = via === 'sync' && this.#comparing.has(from)
-    if (!isComparing) return this.#commit(key, feed.entity)
-
-    this.#store(key)
-    this.#withhold(key, from, shown)
+    this.merge(key, this.#versionOf(key.key, feed.entity, entry, { isLoose: via === 'sync' }))
   }
 
   /** Call it when the own feed has a new entry of a key, or has withdrawn it. */
@@ -204,34 +185,11 @@ export class LastingValues {
     return hasChanged
   }
 
-  /**
-   * A feed keeps the entries of its author that have lost, and the winner can come later in a sync.
-   * So what the feeds of this peer's sync bring is not shown until `endComparison`.
-   */
-  beginComparison(peer: string): void {
-    this.#comparing.add(peer)
-  }
-
-  *endComparison(peer: string): Work {
-    this.#comparing.delete(peer)
-    for (const withheld of this.#withheld.values()) {
-      if (withheld.peer !== peer) continue
-      this.#show(withheld)
-      yield
-    }
-  }
-
   // Maintenance
 
   /** Call it when a clock can have been set. */
   checkClocks(): void {
-    if (!this.expiryClock.update()) return
-    const expiring = [...this.#timers.values()]
-
-    // The clock of a new neighbour can bring back a hidden value that its sync is about to delete.
-    const [peer] = this.#comparing
-    if (peer === undefined) this.#parts.events.run(this.#showAll(expiring))
-    else for (const key of expiring) this.#withhold(key, peer, this.#versionsOf(key))
+    if (this.expiryClock.update()) this.#parts.events.run(this.#showAll([...this.#timers.values()]))
   }
 
   /** Forgets the oldest deletions above the limit. Call it now and then. */
@@ -336,13 +294,12 @@ export class LastingValues {
 
   #show({ channel, key }: Key, by?: EntityId): void {
     if (this.#isStopped) return
-    if (this.#withheld.size > 0) this.#withheld.delete(idOf({ channel, key }))
     this.#setTimer({ channel, key })
 
     const state = this.#parts.states.get(channel)
     if (state === undefined) return
     const shown = this.valueOf(channel, key)
-    const entry = shown && { entity: shown.entity, value: shown.value, time: shown.time }
+    const entry = shown && { entity: shown.entity, value: copyOf(shown.value), time: shown.time }
     const cause = by ?? this.#versionsOf({ channel, key })[0]?.entity ?? this.#own.entity
     state.showLasting(key, entry, cause)
 
@@ -351,48 +308,37 @@ export class LastingValues {
     }
   }
 
-  #withhold({ channel, key }: Key, peer: string, shown: readonly Version[]): void {
-    const id = idOf({ channel, key })
-    if (!this.#withheld.has(id)) this.#withheld.set(id, { channel, key, peer, shown })
-  }
-
   *#showAll(keys: readonly Key[]): Work {
     for (const key of keys) {
-      if (!this.#withheld.has(idOf(key))) this.#show(key)
+      this.#show(key)
       yield
     }
   }
 
-  /** The timer of a key hides its value, and later deletes it. */
+  /**
+   * The timer of a key hides its value, and later replaces it by a tombstone. Of tied values only
+   * the winner expires. A node that lacks the channel cannot choose it, and waits for the tombstone.
+   */
   #setTimer(key: Key): void {
     const { clock } = this.#parts
-    const expiries = this.#versionsOf(key).flatMap((version) =>
-      version.kind === 'value' ? (version.expiry ?? []) : [],
-    )
-    if (expiries.length === 0 && this.#timers.size === 0) return
+    if (this.#timers.size > 0) {
+      this.#timers.get(idOf(key))?.cancel()
+      this.#timers.delete(idOf(key))
+    }
 
-    const id = idOf(key)
-    this.#timers.get(id)?.cancel()
-    this.#timers.delete(id)
-    if (expiries.length === 0) return
+    const versions = this.#versionsOf(key)
+    const winner = versions.length > 1 ? this.winnerOf(key.channel, key.key) : versions[0]
+    if (winner?.kind !== 'value' || winner.expiry === undefined) return
+
+    const { ceilingAt } = winner.expiry
+    const onDue = (): void => {
+      if (clock.now() < ceilingAt) this.#show(key)
+      else this.merge(key, deletionAfter(key.key, winner))
+    }
 
     const now = clock.now()
-    const nextEventAt = (expiry: Expiry): number => {
-      const hiddenAt = this.expiryClock.hiddenAt(expiry)
-      return now < hiddenAt ? hiddenAt : expiry.ceilingAt
-    }
-    const dueAt = Math.min(...expiries.map(nextEventAt))
-    const cancel = clock.after(Math.ceil(dueAt - now), () => this.#expire(key))
-    this.#timers.set(id, { ...key, cancel })
-  }
-
-  #expire(key: Key): void {
-    const now = this.#parts.clock.now()
-    const over = this.#versionsOf(key)
-      .filter((version) => version.kind === 'value')
-      .find(({ expiry }) => expiry !== undefined && now >= expiry.ceilingAt)
-
-    if (over === undefined) this.#show(key)
-    else this.merge(key, deletionAfter(key.key, over))
+    const hiddenAt = this.expiryClock.hiddenAt(winner.expiry)
+    const dueAt = now < hiddenAt ? hiddenAt : ceilingAt
+    this.#timers.set(idOf(key), { ...key, cancel: clock.after(Math.ceil(dueAt - now), onDue) })
   }
 }

@@ -2,37 +2,42 @@
  * The asking side of a sync. It sends its version vector and the checksums of its lasting values to
  * a neighbour. The response has all that is missing, and evidence that the authors are alive.
  */
-import { inflateRawSync } from 'node:zlib'
-import { LampfieldError } from '../../../model/error.ts'
+import { LampfieldError, messageOf } from '../../../model/error.ts'
 import type { Clock } from '../../environment.ts'
-import { finish, type EventSink } from '../../event-queue.ts'
+import type { EventSink } from '../../event-queue.ts'
+import { decompress, UndecodableError } from '../../feed/codec.ts'
 import { PassedOn, SyncRequest, SyncResponse } from '../../feed/messages.ts'
 import type { Dialler } from '../../membership/connectivity/dialler.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
-import type { Member, OtherMember } from '../../membership/member.ts'
+import { isSynced, type Member, type OtherMember } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
-import { partMaxBytes, type Network } from '../../network/network.ts'
-import type { ReplicationEvent } from '../events.ts'
+import type { Network } from '../../network/network.ts'
+import { isBug, type Telemetry } from '../../telemetry.ts'
+import type { ReplicationEvent, Trigger } from '../events.ts'
 import type { Gossip } from '../gossip.ts'
 import { clockJitterMs } from '../lasting/expiry-clock.ts'
-import type { LastingValues } from '../lasting/lasting-values.ts'
 import type { Receiver } from '../receiver.ts'
 import { knownHeartbeatOf } from './compat-0.2.ts'
 import type { DigestExchange } from './compat-0.4.ts'
 import type { LastingExchange, News } from './lasting-exchange.ts'
 import type { Inquiry } from './state-inquiry.ts'
 
-/** A `return` sync follows a request of the peer, and causes no further one. */
-export type Purpose = 'fetch' | 'return'
+/** A failure has been logged and counted. */
+export type SyncResult =
+  | { readonly kind: 'completed'; readonly header: SyncResponse }
+  | { readonly kind: 'failed'; readonly reason: string }
 
-export interface SyncOptions {
-  /** Default `fetch`. */
-  readonly purpose?: Purpose
-  readonly inquiry?: Inquiry
+/** A sync that is under way. */
+interface Sync {
+  readonly peer: string
+  readonly trigger: Trigger
+  readonly beganAt: number
+  /** The size of its responses so far. */
+  bytes: number
 }
 
 /** What differs from a plain request of this node. */
-type Questions = Partial<Pick<SyncRequest, 'lasting' | 'sums' | 'buckets' | 'isReturn' | 'inquiry'>>
+type RequestFields = Pick<SyncRequest, 'lasting' | 'buckets' | 'inquiry'>
 
 export interface ClientParts {
   readonly memberlist: Memberlist
@@ -40,12 +45,12 @@ export interface ClientParts {
   readonly dialler: Pick<Dialler, 'onSynced'>
   readonly receiver: Receiver
   readonly gossip: Pick<Gossip, 'signHead' | 'commitSoon'>
-  readonly lasting: Pick<LastingValues, 'beginComparison' | 'endComparison'>
   readonly exchange: LastingExchange
   readonly digests: DigestExchange
   readonly network: Pick<Network, 'request'>
   readonly clock: Clock
   readonly events: EventSink<ReplicationEvent>
+  readonly telemetry: Telemetry
 }
 
 export class SyncClient {
@@ -61,57 +66,100 @@ export class SyncClient {
     return this.#firstSyncAt
   }
 
-  /** Fetches all that a peer has and this node lacks. Resolves with the header of its response. */
-  async sync(peer: string, { purpose, inquiry }: SyncOptions = {}): Promise<SyncResponse> {
-    const { memberlist, detector, dialler, receiver, lasting, exchange, clock, events } =
-      this.#parts
-    const beganAt = clock.now()
-    const isReturn = purpose === 'return'
-
-    let header: SyncResponse
-    try {
-      header = await this.#ask(peer, { buckets: [], isReturn, inquiry })
-      // Most lasting values are in the feeds that have just arrived.
-      if (header.differs === true) await receiver.applied()
-
-      const buckets = exchange.compareGroups(header.groups ?? [])
-      if (buckets.length > 0) await this.#ask(peer, { buckets, isReturn })
-    } finally {
-      await finish(events, lasting.endComparison(peer))
-    }
-
-    this.#firstSyncAt ??= clock.now()
-    const member = memberlist.find(peer)
-    if (member !== undefined) {
-      detector.onSynced(member, clock.now() - beganAt)
-      dialler.onSynced(member)
-    }
-    return header
+  /** Fetches all that a peer has and this node lacks. It never rejects. */
+  sync(peer: string, trigger: Trigger, inquiry: Inquiry = []): Promise<SyncResult> {
+    return this.#run(peer, trigger, (sync) => this.#fetchAll(sync, inquiry))
   }
 
-  /** How many updates of the own feed a peer has. This sync leaves the lasting values out. */
-  async ownLengthAt(peer: string): Promise<number> {
-    const header = await this.#ask(peer, { lasting: [], sums: undefined })
-    return lengthIn(header, this.#parts.memberlist.self.peer)
+  /** Fetches only the feeds of a peer, to learn how much of the own one it has. */
+  syncFeeds(peer: string, trigger: Trigger): Promise<SyncResult> {
+    return this.#run(peer, trigger, (sync) => this.#ask(sync, { lasting: [] }))
   }
 
   onDisconnect({ sync }: Member): void {
     sync.roundTripMs = undefined
   }
 
+  async #run(
+    peer: string,
+    trigger: Trigger,
+    fetch: (sync: Sync) => Promise<SyncResponse>,
+  ): Promise<SyncResult> {
+    const { memberlist, clock, telemetry } = this.#parts
+    const sync = { peer, trigger, beganAt: clock.now(), bytes: 0 }
+    const summary = (): string => {
+      const tookMs = Math.round(clock.now() - sync.beganAt)
+      return `sync with ${memberlist.labelOf(peer)} (${trigger}): ${sync.bytes} bytes in ${tookMs} ms`
+    }
+
+    try {
+      const header = await fetch(sync)
+      telemetry.onSync('completed', summary())
+      return { kind: 'completed', header }
+    } catch (error) {
+      const label = memberlist.labelOf(peer)
+      if (error instanceof UndecodableError) telemetry.onDrop('undecodable', label)
+      if (!(error instanceof LampfieldError)) telemetry.onBug(`a sync with ${label}`, error)
+
+      const reason = messageOf(error)
+      telemetry.onSync('failed', `${summary()}, then it failed: ${reason}`)
+      return { kind: 'failed', reason }
+    }
+  }
+
+  async #fetchAll(sync: Sync, inquiry: Inquiry): Promise<SyncResponse> {
+    const { memberlist, receiver, exchange, clock } = this.#parts
+    const header = await this.#ask(sync, { inquiry })
+    // Most lasting values are in the feeds that have just arrived.
+    if (header.differs === true) await receiver.applied()
+
+    const buckets = exchange.compareGroups(header.groups ?? [])
+    if (buckets.length > 0) await this.#ask(sync, { buckets })
+
+    this.#firstSyncAt ??= clock.now()
+    const member = memberlist.find(sync.peer)
+    if (member !== undefined) this.#recordCompletion(member, header, clock.now() - sync.beganAt)
+    return header
+  }
+
+  #recordCompletion(member: Member, header: SyncResponse, tookMs: number): void {
+    const { detector, dialler, events } = this.#parts
+    if (!isSynced(member)) events.emit({ type: 'clock-moved' })
+
+    member.sync.isAhead = false
+    member.sync.stage = header.stage ?? 'joined'
+    detector.onSynced(member, tookMs)
+    dialler.onSynced(member)
+  }
+
+  /** Yields the parts of a response. Whatever the network fails with becomes `peer-unreachable`. */
+  async *#send(sync: Sync, request: Uint8Array): AsyncGenerator<Uint8Array> {
+    try {
+      for await (const part of this.#parts.network.request(sync.peer, request)) {
+        sync.bytes += part.length
+        yield part
+      }
+    } catch (cause) {
+      throw isBug(cause)
+        ? cause
+        : new LampfieldError('peer-unreachable', messageOf(cause), { cause })
+    }
+  }
+
   /** One request. Its response is a header, then lasting values, and then the messages of feeds. */
-  async #ask(peer: string, questions: Questions): Promise<SyncResponse> {
-    const { memberlist, exchange, network, clock, events } = this.#parts
+  async #ask(sync: Sync, fields: RequestFields): Promise<SyncResponse> {
+    const { memberlist, exchange, clock, events } = this.#parts
+    const { peer, trigger } = sync
     const member = memberlist.find(peer)
     const askedAt = clock.now()
-    const request = { ...this.#request(member, askedAt), ...questions }
+    const request = { ...this.#request(member, askedAt), isReturn: trigger === 'return', ...fields }
 
     let header: SyncResponse | undefined
     let lastingPartsLeft = 0
     const news: News[] = []
     const updates: Uint8Array[] = []
 
-    for await (const sent of network.request(peer, SyncRequest.encode(request))) {
+    for await (const sent of this.#send(sync, SyncRequest.encode(request))) {
       if (member !== undefined) member.sync.partAt = clock.now()
       if (header === undefined) {
         header = SyncResponse.decode(sent)
@@ -120,13 +168,13 @@ export class SyncClient {
         continue
       }
 
-      const part = header.deflate === true ? inflated(sent) : sent
+      const part = header.deflate === true ? decompress(sent) : sent
       if (lastingPartsLeft === 0) {
         this.#takeFeedPart(part, updates, { peer, askedAt })
         continue
       }
       lastingPartsLeft -= 1
-      await finish(events, exchange.merge(part, news))
+      await events.finish(exchange.merge(part, news))
     }
 
     if (news.some((each) => !this.#isInLiveFeed(each))) this.#askOtherNeighbours(peer)
@@ -134,7 +182,7 @@ export class SyncClient {
     return header
   }
 
-  #request(asked: OtherMember | undefined, now: number): SyncRequest {
+  #request(asked: OtherMember | undefined, now: number): Required<SyncRequest> {
     const { memberlist, gossip, exchange, digests } = this.#parts
     const own = memberlist.self.feed
     const others = memberlist.others()
@@ -153,15 +201,15 @@ export class SyncClient {
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),
       sums: exchange.sums(),
-      buckets: undefined,
-      isReturn: undefined,
-      inquiry: undefined,
+      buckets: [],
+      isReturn: false,
+      inquiry: [],
     }
   }
 
   #takeHeader(member: OtherMember, header: SyncResponse, askedAt: number): void {
-    const { memberlist, detector, lasting, digests } = this.#parts
-    if (header.differs === true) lasting.beginComparison(member.peer)
+    const { memberlist, detector, digests } = this.#parts
+    if (header.differs === true && member.sync.stage !== 'joined') member.sync.isAhead = true
     this.#measure(member, header, askedAt)
     if (header.groups !== undefined) digests.noteLaterRelease(member)
     this.#noticeRollback(header)
@@ -237,7 +285,9 @@ export class SyncClient {
   #askOtherNeighbours(source: string): void {
     const { memberlist, events } = this.#parts
     for (const { peer } of memberlist.neighbours()) {
-      if (peer !== source) events.emit({ type: 'sync-wanted', peer })
+      if (peer !== source) {
+        events.emit({ type: 'sync-wanted', peer, trigger: 'lasting values differ' })
+      }
     }
   }
 }
@@ -251,6 +301,3 @@ function isOverdue({ status, isConnected, health }: Member, now: number): boolea
   if (status === 'alive') return !isConnected && now > health.heardAt + health.intervalMs
   return status === 'suspect' || status === 'unheard'
 }
-
-const inflated = (part: Uint8Array): Uint8Array =>
-  new Uint8Array(inflateRawSync(part, { maxOutputLength: partMaxBytes }))

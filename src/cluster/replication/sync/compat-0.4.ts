@@ -89,9 +89,11 @@ export class DigestExchange {
       exchanged.sentIn = state
       differs = true
       for (const [key] of registers.buckets.entries()) keys.push({ channel, key })
-      if (exchanged.fetchedIn !== state) events.emit({ type: 'sync-wanted', peer: member.peer })
+      if (exchanged.fetchedIn !== state) {
+        events.emit({ type: 'sync-wanted', peer: member.peer, trigger: 'lasting values differ' })
+      }
     }
-    return { differs, groups: undefined, parts: inParts(keys, (key) => this.#itemsOf(key)) }
+    return { differs, groups: [], parts: inParts(keys, (key) => this.#itemsOf(key)) }
   }
 
   #itemsOf({ channel, key }: Key): LastingItem[] {

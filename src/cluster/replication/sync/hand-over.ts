@@ -40,8 +40,8 @@ export class HandOver {
     const { memberlist, client } = this.#parts
     if (this.#over.signal.aborted) return
 
-    const syncs = memberlist.neighbours().map(({ peer }) => client.sync(peer))
-    await Promise.race([Promise.allSettled(syncs), this.#timeUp])
+    const syncs = memberlist.neighbours().map(({ peer }) => client.sync(peer, 'hand-over'))
+    await Promise.race([Promise.all(syncs), this.#timeUp])
     this.#over.abort()
   }
 
@@ -50,12 +50,12 @@ export class HandOver {
     const own = memberlist.self.feed
 
     while (!this.#over.signal.aborted && member.isConnected && member.status === 'alive') {
-      const response = await client.sync(member.peer).catch(() => undefined)
-      if (response !== undefined) {
-        const hasFeed = !own.hasChanges && lengthIn(response, own.peer) >= own.length
-        if (hasFeed && response.differs !== true) return
+      const result = await client.sync(member.peer, 'hand-over')
+      if (result.kind === 'completed') {
+        const hasFeed = !own.hasChanges && lengthIn(result.header, own.peer) >= own.length
+        if (hasFeed && result.header.differs !== true) return
       }
-      await pause(clock, pauseMs)
+      await pause(clock, pauseMs, this.#over.signal)
     }
   }
 }

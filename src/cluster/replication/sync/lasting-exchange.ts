@@ -1,11 +1,12 @@
 /**
- * The lasting values in a sync. A request has one checksum for each channel, and the response those
- * of the groups where it differs. A second request has the checksums of the buckets in the groups
- * that differ, and gets the content of the buckets that differ.
+ * The lasting values in a sync. Two requests walk down the hash tree of each channel: the first has
+ * its root, and gets the groups if that differs. The second has the buckets of the groups that
+ * differ, and gets the content of the buckets that differ.
  */
 import { fanOut } from '../../../model/crdt/buckets.ts'
 import type { Range } from '../../../model/crdt/retired.ts'
 import {
+  isWrittenAs,
   versionOf,
   writtenOf,
   type Expiry,
@@ -14,13 +15,16 @@ import {
 } from '../../../model/crdt/version.ts'
 import type { Clock } from '../../environment.ts'
 import type { Work } from '../../event-queue.ts'
+import { decodeWith } from '../../feed/codec.ts'
 import { rangeTupleOf, readRange, readStamp, stampTupleOf } from '../../feed/entry.ts'
+import type { Feed } from '../../feed/feed.ts'
 import {
   LastingItems,
   type LastingItem,
   type SyncRequest,
   type SyncResponse,
 } from '../../feed/messages.ts'
+import type { Key } from '../../feed/segment.ts'
 import { expiresAtOf } from '../lasting/compat-0.5.ts'
 import type { LastingValues } from '../lasting/lasting-values.ts'
 
@@ -36,10 +40,16 @@ export interface Parts extends Iterable<Uint8Array> {
   readonly count: number
 }
 
+/** The updates of a feed from the number `since` on. */
+export interface MissingUpdates {
+  readonly feed: Feed
+  readonly since: number
+}
+
 /** The share of lasting values in a response. */
 export interface LastingAnswer {
   readonly differs: boolean
-  readonly groups: SyncResponse['groups']
+  readonly groups: Groups
   readonly parts: Parts
 }
 
@@ -110,24 +120,39 @@ export class LastingExchange {
       if (delta === undefined) return []
 
       const versionParts = inParts(delta.versions, ([key, versions]) =>
-        versions.map((version) => ({ channel, key, entry: JSON.stringify(this.#sent(version)) })),
+        this.#itemsOf({ channel, key }, versions),
       )
       return [versionParts, inParts(delta.ranges, (range) => [rangeItem(channel, range)])]
     })
 
-    return {
-      count: lists.reduce((sum, { count }) => sum + count, 0),
-      *[Symbol.iterator]() {
-        for (const list of lists) yield* list
-      },
-    }
+    return joinParts(lists)
+  }
+
+  /**
+   * What has defeated the entries that these updates bring. It is sent before them, because a feed
+   * keeps the entries that have lost:
+   *
+   * 1. A writes `night`.
+   * 2. B writes `day`, and is removed. Only the registers have `day` now.
+   * 3. C joins, and gets the feed of A. It would show `night` until it has walked the hash tree.
+   */
+  winnersOver(missing: readonly MissingUpdates[], channel: string): Parts {
+    const sent = new Set<string>()
+    const lists = missing.map(({ feed, since }) => {
+      const keys = feed
+        .keysSince(since, channel)
+        .filter((key) => this.#lasting.concerns({ channel, key }))
+
+      return inParts(keys, (key) => this.#winnersOverEntry(feed, { channel, key }, sent))
+    })
+    return joinParts(lists)
   }
 
   /** Returns the work that merges a part, and adds to `news`. Throws if the part is malformed. */
   merge(part: Uint8Array, news: News[]): Work {
     const items = LastingItems.decode(part).map((item) => ({
       ...item,
-      json: JSON.parse(item.entry) as unknown,
+      json: decodeWith<unknown>(() => JSON.parse(item.entry)),
     }))
     return this.#mergeItems(items, news)
   }
@@ -145,6 +170,33 @@ export class LastingExchange {
       if (this.#lasting.merge({ channel, key }, version)) news.push({ kind: 'version', version })
       yield
     }
+  }
+
+  /** `sent` has the keys whose versions the response contains so far. */
+  #winnersOverEntry(feed: Feed, { channel, key }: Key, sent: Set<string>): LastingItem[] {
+    const registers = this.#lasting.registers.get(channel)
+    const entry = feed.committed(channel, key)
+    if (registers === undefined || entry === undefined) return []
+
+    const versions = registers.get(key)
+    const hasRival = versions.some((each) => each.time >= entry.time && !isWrittenAs(each, entry))
+    const items = hasRival && !sent.has(key) ? this.#itemsOf({ channel, key }, versions) : []
+    if (hasRival) sent.add(key)
+
+    // Either node can forget a tombstone at any time, so the dot that it has retired goes along.
+    const { stamp } = entry
+    const isDeleted =
+      stamp !== undefined && versions[0]?.kind !== 'value' && registers.hasRetired(stamp)
+    if (isDeleted) {
+      items.push(
+        rangeItem(channel, { writer: stamp.writer, first: stamp.serial, last: stamp.serial }),
+      )
+    }
+    return items
+  }
+
+  #itemsOf({ channel, key }: Key, versions: readonly Version[]): LastingItem[] {
+    return versions.map((version) => ({ channel, key, entry: JSON.stringify(this.#sent(version)) }))
   }
 
   #sent(version: Version): Sent {
@@ -183,6 +235,15 @@ export function inParts<Item>(all: readonly Item[], itemsOf: (each: Item) => Las
       for (let first = 0; first < all.length; first += keysPerPart) {
         yield LastingItems.encode(all.slice(first, first + keysPerPart).flatMap(itemsOf))
       }
+    },
+  }
+}
+
+export function joinParts(lists: readonly Parts[]): Parts {
+  return {
+    count: lists.reduce((sum, { count }) => sum + count, 0),
+    *[Symbol.iterator]() {
+      for (const list of lists) yield* list
     },
   }
 }

@@ -7,8 +7,9 @@ import type { FailureDetector } from '../../membership/liveness/failure-detector
 import { clockOffsetOf, type Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import { limits } from '../../network/limits.ts'
+import type { Trigger } from '../events.ts'
 import { clockJitterMs } from '../lasting/expiry-clock.ts'
-import type { Purpose, SyncClient } from './client.ts'
+import type { SyncClient } from './client.ts'
 
 /** Regular syncs compare lasting values and clocks, and measure the round trip. */
 const heartbeatsPerSync = 5
@@ -26,9 +27,10 @@ export interface SchedulerParts {
 export class SyncScheduler {
   readonly #parts: SchedulerParts
   /** The peers to sync with. */
-  readonly #waiting = new Map<string, Purpose>()
+  readonly #waiting = new Map<string, Trigger>()
   /** When each sync began that is under way. */
   readonly #running = new Map<string, number>()
+  #isStopped = false
   #tickCount = 0
   #neighbourTurn = 0
   #cancelDelayed: Cancel = () => {}
@@ -44,23 +46,27 @@ export class SyncScheduler {
   }
 
   stop(): void {
+    this.#isStopped = true
     this.#waiting.clear()
     this.#cancelDelayed()
     this.#cancelRetry()
   }
 
   /** Syncs with a peer as soon as it has its turn. Without a peer it takes the next neighbour. */
-  request(peer: string | undefined = this.#nextNeighbour(), purpose: Purpose = 'fetch'): void {
-    if (peer === undefined) return
-    if (this.#waiting.get(peer) !== 'fetch') this.#waiting.set(peer, purpose)
+  request(trigger: Trigger, peer: string | undefined = this.#nextNeighbour()): void {
+    if (peer === undefined || this.#isStopped) return
+
+    // The first trigger stays, unless it asks for less than any other one.
+    const earlier = this.#waiting.get(peer)
+    if (earlier === undefined || earlier === 'return') this.#waiting.set(peer, trigger)
     this.#beginNext()
   }
 
   /** Syncs with the next neighbour after half a heartbeat. A later call starts the wait anew. */
-  requestSoon(): void {
+  requestSoon(trigger: Trigger): void {
     const { memberlist, clock } = this.#parts
     this.#cancelDelayed()
-    this.#cancelDelayed = clock.after(memberlist.minHeartbeatMs / 2, () => this.request())
+    this.#cancelDelayed = clock.after(memberlist.minHeartbeatMs / 2, () => this.request(trigger))
   }
 
   /** Views also differ while news is on its way, so a sync follows only if the difference lasts. */
@@ -77,19 +83,21 @@ export class SyncScheduler {
     if (now < sync.viewDiffersSince + memberlist.minHeartbeatMs / 2) return
 
     sync.viewDiffersSince = undefined
-    this.request(peer)
+    this.request('members differ', peer)
   }
 
   /** Call it once for each heartbeat. */
   tick(): void {
     this.#tickCount += 1
     if (this.#tickCount % heartbeatsPerSync !== 0) return
-    this.request()
+    this.request('periodic')
 
     // A wrong clock delays expiries, so this node must soon learn when it has been set.
     const { memberlist, clock } = this.#parts
     for (const member of memberlist.neighbours()) {
-      if (Math.abs(clockOffsetOf(member, clock)) > clockJitterMs) this.request(member.peer)
+      if (Math.abs(clockOffsetOf(member, clock)) > clockJitterMs) {
+        this.request('clocks differ', member.peer)
+      }
     }
   }
 
@@ -110,11 +118,11 @@ export class SyncScheduler {
     const waiting = [...this.#waiting]
     const near = waiting.filter(([peer]) => !this.#isFar(peer))
     const far = waiting.filter(([peer]) => this.#isFar(peer))
-    for (const [peer, purpose] of [...near, ...far]) {
+    for (const [peer, trigger] of [...near, ...far]) {
       if (this.#mustWait(peer, now)) continue
       this.#waiting.delete(peer)
       this.#running.set(peer, now)
-      void this.#run(peer, purpose)
+      void this.#run(peer, trigger)
     }
 
     if (this.#waiting.size > 0) {
@@ -148,9 +156,9 @@ export class SyncScheduler {
     return this.#parts.memberlist.find(peer)?.health.link?.isNear === false
   }
 
-  async #run(peer: string, purpose: Purpose): Promise<void> {
+  async #run(peer: string, trigger: Trigger): Promise<void> {
     // A peer that does not respond is dead, or its next heartbeat leads to another sync.
-    await this.#parts.client.sync(peer, { purpose }).catch(() => {})
+    await this.#parts.client.sync(peer, trigger)
     this.#running.delete(peer)
     this.#beginNext()
   }

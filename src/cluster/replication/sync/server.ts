@@ -1,9 +1,9 @@
 /** The responding side of a sync: a header, then lasting values, then the missing updates. */
-import { deflateRawSync } from 'node:zlib'
 import type { ClusterState } from '../../../model/cluster-state.ts'
 import type { Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
-import { PassedOn, SyncRequest, SyncResponse } from '../../feed/messages.ts'
+import { compress } from '../../feed/codec.ts'
+import { PassedOn, SyncRequest, SyncResponse, type Stage } from '../../feed/messages.ts'
 import { isLive } from '../../membership/liveness/health.ts'
 import type { OtherMember } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
@@ -11,7 +11,7 @@ import type { ReplicationEvent } from '../events.ts'
 import type { Gossip } from '../gossip.ts'
 import type { Receiver } from '../receiver.ts'
 import type { DigestExchange } from './compat-0.4.ts'
-import type { LastingAnswer, LastingExchange } from './lasting-exchange.ts'
+import { joinParts, type LastingAnswer, type LastingExchange } from './lasting-exchange.ts'
 import { answerInquiry } from './state-inquiry.ts'
 
 export interface ServerParts {
@@ -25,6 +25,17 @@ export interface ServerParts {
   readonly events: EventSink<ReplicationEvent>
 }
 
+/** A request, with what was decided when it arrived. */
+interface Sync {
+  readonly asker: OtherMember
+  readonly request: SyncRequest
+  /** The version vector of the request, by peer. */
+  readonly lengths: ReadonlyMap<string, number>
+  /** The members whose feeds the response can pass on. */
+  readonly passedOn: readonly OtherMember[]
+  readonly stage: Stage
+}
+
 export class SyncServer {
   readonly #parts: ServerParts
 
@@ -33,7 +44,7 @@ export class SyncServer {
   }
 
   /** Takes a request. Each part of the response is made when the network is ready to send it. */
-  respond(peer: string, data: Uint8Array): Iterable<Uint8Array> {
+  respond(peer: string, data: Uint8Array, stage: Stage): Iterable<Uint8Array> {
     const { memberlist, receiver } = this.#parts
     const request = SyncRequest.decode(data)
     const asker = memberlist.getOrAdd(peer)
@@ -41,12 +52,15 @@ export class SyncServer {
       receiver.receiveHead(asker, request.heartbeat, { from: peer })
     }
 
-    return this.#response(asker, request, this.#compareLasting(asker, request))
+    const lengths = new Map(request.versions.map((each) => [each.peer, each.length]))
+    const passedOn = memberlist.others().filter((member) => member !== asker && canPassOn(member))
+    const sync = { asker, request, lengths, passedOn, stage }
+    return this.#response(sync, this.#compareLasting(sync))
   }
 
   /** The first request has a checksum for each channel, and a second one also those of buckets. */
-  #compareLasting(asker: OtherMember, request: SyncRequest): LastingAnswer {
-    const { exchange, digests, events } = this.#parts
+  #compareLasting({ asker, request, lengths, passedOn }: Sync): LastingAnswer {
+    const { memberlist, exchange, digests, events } = this.#parts
     const { sums, buckets = [], isReturn } = request
     if (sums === undefined) return digests.answer(asker, request)
     digests.noteLaterRelease(asker)
@@ -55,28 +69,29 @@ export class SyncServer {
     const differs = groups.length > 0
     const isSecond = buckets.length > 0
     if (isSecond && differs && isReturn !== true) {
-      events.emit({ type: 'return-sync-wanted', peer: asker.peer })
+      events.emit({ type: 'sync-wanted', peer: asker.peer, trigger: 'return' })
     }
-    return { differs, groups: isSecond ? [] : groups, parts: exchange.partsFor(buckets) }
+
+    const missing = [memberlist.self, ...passedOn].map(({ feed, peer }) => ({
+      feed,
+      since: lengths.get(peer) ?? 0,
+    }))
+    const winners = groups.map(({ channel }) => exchange.winnersOver(missing, channel))
+    const parts = joinParts([exchange.partsFor(buckets), ...winners])
+    return { differs, groups: isSecond ? [] : groups, parts }
   }
 
-  *#response(
-    asker: OtherMember,
-    request: SyncRequest,
-    lasting: LastingAnswer,
-  ): Generator<Uint8Array> {
+  *#response(sync: Sync, lasting: LastingAnswer): Generator<Uint8Array> {
     const packed = (part: Uint8Array): Uint8Array =>
-      request.deflate === true ? deflateRawSync(part, { level: 3 }) : part
+      sync.request.deflate === true ? compress(part) : part
 
     this.#parts.gossip.signHead()
-    yield SyncResponse.encode(this.#header(asker, request, lasting))
+    yield SyncResponse.encode(this.#header(sync, lasting))
     for (const part of lasting.parts) yield packed(part)
-    for (const message of this.#missingUpdates(asker, request)) {
-      yield packed(PassedOn.encode(message))
-    }
+    for (const message of this.#missingUpdates(sync)) yield packed(PassedOn.encode(message))
   }
 
-  #header(asker: OtherMember, request: SyncRequest, lasting: LastingAnswer): SyncResponse {
+  #header({ asker, request, stage }: Sync, lasting: LastingAnswer): Required<SyncResponse> {
     const { memberlist, states, clock } = this.#parts
     const feeds = memberlist.all().map(({ feed }) => feed)
     const hasLeft = (peer: string): boolean => memberlist.find(peer)?.status === 'left'
@@ -89,13 +104,13 @@ export class SyncServer {
       differs: lasting.differs,
       left: [...doubtedIn(request)].filter(hasLeft),
       groups: lasting.groups,
-      shown: request.inquiry && answerInquiry(states, request.inquiry),
+      shown: answerInquiry(states, request.inquiry ?? []),
+      stage,
     }
   }
 
-  *#missingUpdates(asker: OtherMember, request: SyncRequest): Generator<PassedOn> {
+  *#missingUpdates({ request, lengths, passedOn }: Sync): Generator<PassedOn> {
     const { memberlist } = this.#parts
-    const lengths = new Map(request.versions.map(({ peer, length }) => [peer, length]))
     // Releases before 0.5 do not tell who is overdue, and cannot use evidence of life.
     const wantsEvidence = request.overdue === undefined ? new Set() : doubtedIn(request)
 
@@ -105,9 +120,10 @@ export class SyncServer {
       yield { ...message, ageMs: undefined }
     }
 
-    for (const member of memberlist.others()) {
+    for (const member of passedOn) {
       const { feed, peer } = member
-      if (!isLive(member) || member === asker || !feed.canBePassedOn) continue
+      // The member can have died while the earlier parts were sent.
+      if (!canPassOn(member)) continue
 
       const length = lengths.get(peer) ?? 0
       if (feed.length <= length && !wantsEvidence.has(peer)) continue
@@ -124,6 +140,8 @@ export class SyncServer {
     return Math.max(0, Math.ceil(this.#parts.clock.now() - health.heardAt))
   }
 }
+
+const canPassOn = (member: OtherMember): boolean => isLive(member) && member.feed.canBePassedOn
 
 /** The peers that the asking node takes for dead, or has not heard in time. */
 const doubtedIn = ({ missed = [], overdue = [] }: SyncRequest): Set<string> =>

@@ -10,7 +10,7 @@ export type Shown = NonNullable<SyncResponse['shown']>
 export const slotsMax = 3
 
 /** Longer values are cut, which keeps the response within the size of a part. */
-const textMaxLength = 200
+export const textMaxLength = 200
 
 /** The checksums of each channel that this node has, and its values in the slots that are asked. */
 export function answerInquiry(states: ReadonlyMap<string, ClusterState>, inquiry: Inquiry): Shown {

@@ -77,6 +77,7 @@ const syncResponse = withLater(
     left: list(text),
     groups: list(fc.record({ channel: text, mark: uint, sums: list(uint) })),
     shown: list(fc.record({ channel: text, sums: list(uint), values: list(shownValue) })),
+    stage: fc.constantFrom('joined', 'fetching', 'searching'),
   },
 )
 

@@ -1,0 +1,97 @@
+/**
+ * The counters and the debug log of the engine. Each failure ends here: an expected one as a debug
+ * line with its cause, and a bug as an error with its stack.
+ */
+import { messageOf } from '../model/error.ts'
+import type { Clock, Log } from './environment.ts'
+
+/** Other nodes cause most lines. So that none can fill the log, each kind has a limit. */
+const linesPerMinuteMax = { event: 1200, sync: 1200, failure: 300, drop: 30, bug: 5 }
+type LineKind = keyof typeof linesPerMinuteMax
+
+/** The message of an error can quote what another node has sent. */
+const lineMaxLength = 500
+
+const dropCauses = {
+  undecodable: 'it cannot be decoded',
+  signature: 'its signature is invalid',
+  hash: 'its updates do not have the hash in its head',
+  limit: 'its author has too many entries, or too many waiting messages',
+}
+export type DropReason = keyof typeof dropCauses
+
+export class Telemetry {
+  /** The counters by their names in `stats()`. */
+  readonly counts = {
+    syncs_completed: 0,
+    syncs_failed: 0,
+    dials_connected: 0,
+    dials_failed: 0,
+    dropped_undecodable: 0,
+    dropped_signature: 0,
+    dropped_hash: 0,
+    dropped_limit: 0,
+    internal_errors: 0,
+  }
+  readonly #log: Log
+  readonly #clock: Pick<Clock, 'wallMs'>
+  /** How many lines of each kind the present minute has had. */
+  readonly #lineCounts = new Map<LineKind, number>()
+  #minute = 0
+
+  constructor(log: Log, clock: Pick<Clock, 'wallMs'>) {
+    this.#log = log
+    this.#clock = clock
+  }
+
+  debug(message: string): void {
+    this.#write('event', message)
+  }
+
+  onSync(result: 'completed' | 'failed', message: string): void {
+    this.counts[`syncs_${result}`] += 1
+    this.#write('sync', message)
+  }
+
+  onDial(result: 'connected' | 'failed'): void {
+    this.counts[`dials_${result}`] += 1
+  }
+
+  onDrop(reason: DropReason, sender: string): void {
+    this.counts[`dropped_${reason}`] += 1
+    this.#write('drop', `dropped a message from ${sender}: ${dropCauses[reason]}`)
+  }
+
+  /** Reports the failure of something that depends on the network or the operating system. */
+  onFailure(action: string, error: unknown): void {
+    if (isBug(error)) this.onBug(action, error)
+    else this.#write('failure', `${action} failed: ${messageOf(error)}`)
+  }
+
+  /** Reports an error that no input should cause. */
+  onBug(action: string, error: unknown): void {
+    this.counts.internal_errors += 1
+    const stack = (error as Error | undefined)?.stack ?? messageOf(error)
+    this.#write('bug', `internal error in ${action}, please report it: ${messageOf(error)}`, stack)
+  }
+
+  #write(kind: LineKind, message: string, stack?: string): void {
+    const minute = Math.floor(this.#clock.wallMs() / 60_000)
+    if (minute !== this.#minute) this.#lineCounts.clear()
+    this.#minute = minute
+
+    const count = (this.#lineCounts.get(kind) ?? 0) + 1
+    this.#lineCounts.set(kind, count)
+    if (count > linesPerMinuteMax[kind]) return
+
+    let line = message.slice(0, lineMaxLength).replaceAll(/\p{Cc}+/gu, ' ')
+    if (count === linesPerMinuteMax[kind]) line += ' (similar lines are suppressed in this minute)'
+
+    if (stack === undefined) this.#log.debug(line)
+    else this.#log.error(line, { stack })
+  }
+}
+
+/** libp2p and Node.js report a failed operation with errors of many classes, but not with these. */
+export const isBug = (error: unknown): boolean =>
+  error instanceof TypeError || error instanceof ReferenceError

@@ -1,0 +1,68 @@
+/** Whatever today's encoder accepts, the decoder of release 0.6.0 reads right. */
+import { describe, expect, test } from 'vitest'
+import * as today from '../../src/cluster/feed/messages.ts'
+import { bundleRevision } from '../support/bundle.ts'
+import { revisions } from '../support/releases.ts'
+
+const earlier = await import(await bundleRevision(revisions['0.6'], 'cluster/feed/messages'))
+
+const message = today.Message.decode(new Uint8Array(32))
+
+/** The fields that each message has always had, and those that were appended, in their order. */
+const samples = {
+  GossipMessage: [message, { view: 1 }],
+  PassedOn: [message, { ageMs: 1 }],
+  SyncRequest: [
+    { heartbeat: message, versions: [{ peer: 'p', length: 1 }] },
+    {
+      lasting: [{ channel: 'mwi', digest: 2 }],
+      deflate: true,
+      missed: ['q'],
+      overdue: ['r'],
+      sums: [{ channel: 'mwi', sum: 3 }],
+      buckets: [{ channel: 'mwi', mark: 4, groups: [{ group: 5, sums: [6] }] }],
+      isReturn: true,
+      inquiry: [{ channel: 'mwi', slots: [7] }],
+    },
+  ],
+  SyncResponse: [
+    { feeds: [{ peer: 'p', length: 1, isActive: true }] },
+    {
+      heartbeat: 2,
+      wallMs: 3,
+      lastingParts: 4,
+      deflate: true,
+      differs: true,
+      left: ['q'],
+      groups: [{ channel: 'mwi', mark: 5, sums: [6] }],
+      shown: [{ channel: 'mwi', sums: [7], values: [{ key: 'k', text: 't' }] }],
+      stage: 'fetching',
+    },
+  ],
+}
+
+describe.for(Object.entries(samples))('%s', ([name, [first, appended]]) => {
+  const codec = { ...today }[name as keyof typeof samples]
+  const fields = Object.entries(appended!)
+
+  test('has all its fields in the sample', () => {
+    const decoded = codec.decode(codec.encode(first as never))
+    expect(Object.keys(decoded)).toEqual(Object.keys({ ...first, ...appended }))
+  })
+
+  test('is refused or read right by release 0.6.0, with each combination of absent fields', () => {
+    for (let mask = 0; mask < 2 ** fields.length; mask += 1) {
+      const present = fields.filter((_, index) => (mask >> index) & 1)
+      const value: any = { ...first, ...Object.fromEntries(present) }
+      const hasGap = present.some((field, index) => field !== fields[index])
+      if (hasGap) {
+        expect(() => codec.encode(value)).toThrow(/must have \w+ too/)
+        continue
+      }
+
+      const { stage, ...known } = value
+      expect(earlier[name].decode(codec.encode(value))).toEqual(known)
+      expect(codec.decode(earlier[name].encode(value))).toEqual(known)
+    }
+  })
+})

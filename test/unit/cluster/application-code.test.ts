@@ -1,0 +1,107 @@
+/** Neither the functions of an application nor what it does with results can disturb a node. */
+import { defineChannel } from 'lampfield'
+import { VirtualCluster } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+
+const notes = {
+  name: 'notes',
+  value: (value: unknown): value is string => typeof value === 'string',
+}
+
+const throwingForBad =
+  <Result>(result: Result) =>
+  (key: string): Result => {
+    if (key === 'bad') throw new Error('unexpected key')
+    return result
+  }
+
+describe('a function of a channel that throws for the key of another node', () => {
+  test.for([
+    ['keyFault', false, { keyFault: throwingForBad(undefined) }],
+    ['keyFault of a lasting key', true, { keyFault: throwingForBad(undefined) }],
+    ['lasting', true, { lasting: throwingForBad(true) }],
+    ['persistent', true, { persistent: throwingForBad(true) }],
+  ] as const)(
+    'affects only that key, with an alarm while it exists: %s',
+    async ([, lasting, options]) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const [writer] = await cluster.add(1, { channels: [defineChannel({ ...notes, lasting })] })
+      for (const key of ['bad', 'good']) await writer!.node.set('notes', key, 'x')
+      const [reader] = await cluster.add(1, {
+        channels: [defineChannel({ ...notes, lasting, ...options })],
+      })
+      const { node } = reader!
+      const alarms = () => node.members().flatMap(({ alarmDetails }) => alarmDetails)
+
+      await cluster.waitFor(() => node.hasJoined())
+      expect(node.list('notes')).toEqual([{ key: 'good', value: 'x' }])
+      expect(alarms()).toMatchObject([
+        { kind: 'value-refused', sentence: expect.stringContaining('unexpected key') },
+      ])
+
+      await writer!.node.unset('notes', 'bad')
+      await cluster.waitFor(() => alarms().length === 0, 70_000)
+    },
+  )
+})
+
+describe('a result of the library', () => {
+  /** Empties each array and object inside a value, as far as they allow it. */
+  function wipe(value: any): void {
+    if (typeof value !== 'object' || value === null) return
+    for (const [name, field] of Object.entries(value)) {
+      wipe(field)
+      Reflect.deleteProperty(value, name)
+    }
+  }
+
+  test('can be changed without changing the node', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [{ node } = expect.unreachable()] = await cluster.add(2)
+    node.introduce(() => ({ page: 'here' }))
+    node.addEventListener('change', ({ detail }) => wipe([detail.before, detail.after]))
+    await node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
+    await cluster.pass(1000)
+
+    const readAll = () => [
+      node.get('mwi', '100@default'),
+      node.own('mwi', '100@default'),
+      node.explain('mwi', '100@default'),
+      node.list('mwi'),
+      [...node.entries('mwi')],
+      [...node.snapshot('mwi')],
+      node.members(),
+      node.leader('mwi'),
+      node.channels(),
+      node.addresses(),
+      node.stats(),
+    ]
+    const before = structuredClone(readAll())
+    wipe(readAll())
+    expect(readAll()).toEqual(before)
+  })
+
+  test('refuses changes if it is the snapshot that all readers share', async () => {
+    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    const snapshot = server!.node.snapshot('device_state') as Map<string, string>
+    expect(() => snapshot.set('PJSIP/100', 'INUSE')).toThrow('a snapshot cannot be changed')
+  })
+})
+
+describe('invariant 15: check', () => {
+  test('finds reducers whose results differ only after 200 characters', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    for (const end of ['a', 'b']) {
+      const reducer = { name: 'long', reduce: () => 'x'.repeat(300) + end }
+      await cluster.add(1, { channels: [defineChannel({ ...notes, reducer })] })
+    }
+    const { node } = cluster.servers[0]!
+    await node.set('notes', 'door', 'x')
+    await cluster.pass(2000)
+
+    expect(await cluster.letRun(node.check())).toMatchObject({
+      agreed: false,
+      members: [{ findings: [expect.stringContaining('"door"')] }],
+    })
+  })
+})

@@ -1,0 +1,118 @@
+/** What a node shows while it joins, and when it is ready. */
+import { defineChannel } from 'lampfield'
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { cutOffSync } from '../../support/sync-faults.ts'
+
+const db = 'shared_db'
+const channels = [db]
+type Two = [VirtualServer, VirtualServer]
+
+/** server1 has `night` in its feed. server2 has replaced it, written more values, and is gone. */
+async function startOffice(moreValues = 0): Promise<VirtualCluster> {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [a, b] = (await cluster.add(2, { channels })) as Two
+  await a.node.set(db, 'site/mode', 'night')
+  await cluster.pass(2000)
+  await b.node.set(db, 'site/mode', 'day')
+  for (let number = 0; number < moreValues; number += 1) {
+    await b.node.set(db, `cidname/${number}`, `Customer ${number}`)
+  }
+  await cluster.pass(2000)
+  await b.stop()
+  await cluster.pass(2000)
+  return cluster
+}
+
+function modesShownBy({ node }: VirtualServer): unknown[] {
+  const modes: unknown[] = []
+  node.addEventListener('change', ({ detail: { key, after } }) => {
+    if (key === 'site/mode') modes.push(after)
+  })
+  return modes
+}
+
+describe('invariant 12: a replaced value is never shown', () => {
+  test('by two empty servers that join together across a WAN link', async () => {
+    const cluster = await startOffice(2000)
+    cluster.hub.line(['server3', 'server4'], { roundTripMs: 250, kbitPerSecond: 512, nat: true })
+    const branch = [
+      ...(await cluster.add(1, { channels, peers: ['server1'] })),
+      ...(await cluster.add(1, { channels })),
+    ]
+    const modes = branch.map(modesShownBy)
+
+    await cluster.pass(30_000)
+    expect(modes).toEqual([['day'], ['day']])
+  })
+
+  test.for([1, 2, 3, 4])('when an outage cuts the first sync off after %i parts', async (parts) => {
+    const cluster = await startOffice(10)
+    const line = cluster.hub.line(['server3'])
+    const [branch] = await cluster.add(1, { channels, peers: ['server1'] })
+    const modes = modesShownBy(branch!)
+    cutOffSync(branch!, parts, () => void (line.isOut = true))
+
+    await cluster.waitFor(() => line.isOut)
+    await cluster.pass(20_000)
+    line.isOut = false
+    await cluster.pass(30_000)
+    expect(modes).toEqual(['day'])
+  })
+})
+
+describe('invariant 19: a new server of a branch is ready only with all 10,000 values', () => {
+  test.for([
+    { roundTripMs: 60, peers: ['server1'] },
+    { roundTripMs: 600, peers: ['server1'] },
+    { roundTripMs: 600, peers: [] },
+  ])(
+    'at $roundTripMs ms, if the second one has the seeds $peers',
+    async ({ roundTripMs, peers }) => {
+      const cluster = await startOffice(9999)
+      cluster.hub.line(['server3', 'server4'], { roundTripMs, kbitPerSecond: 512, nat: true })
+      const branch = [
+        ...(await cluster.add(1, { channels, peers: ['server1'] })),
+        ...(await cluster.add(1, { channels, peers })),
+      ]
+
+      const sizes = branch.map(({ node }) =>
+        node.until(() => node.hasJoined() && node.snapshot(db).size),
+      )
+      await cluster.waitFor(() => branch.every(({ node }) => node.hasJoined()), 60_000)
+      expect(await cluster.letRun(Promise.all(sizes))).toEqual([10_000, 10_000])
+    },
+  )
+})
+
+describe('a seed that never responds', () => {
+  test.for([
+    ['a running cluster', 1, 1000],
+    ['another new server', 0, 2500],
+  ] as const)('delays a node that meets %s only briefly', async ([, running, limitMs]) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['gone']).isOut = true
+    await cluster.add(running)
+    await cluster.pass(5000)
+
+    const added = await cluster.add(2 - running, { peers: ['gone'] })
+    await cluster.waitFor(() => added.every(({ node }) => node.hasJoined()), limitMs)
+  })
+})
+
+describe('settled()', () => {
+  test('resolves when a new version accepts one more value, and reports the difference', async () => {
+    const accepting = (...colours: string[]) =>
+      defineChannel({
+        name: 'colours',
+        value: (value): value is string => colours.includes(value as string),
+      })
+    const cluster = new VirtualCluster({ seed: 1 })
+    await cluster.add(1, { channels: [accepting('red')] })
+    const [upgraded] = await cluster.add(1, { channels: [accepting('red', 'blue')] })
+    await upgraded!.node.set('colours', 'door', 'blue')
+
+    const { members } = await cluster.letRun(upgraded!.node.settled())
+    expect(members).toMatchObject([{ verdict: 'differs' }])
+  })
+})

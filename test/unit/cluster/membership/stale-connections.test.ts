@@ -1,0 +1,99 @@
+/** Connections that work in part, or deliver their messages late. */
+import type { Topology } from '@libp2p/interface'
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test, vi } from 'vitest'
+import { silentLog, systemClock } from '../../../../src/cluster/environment.ts'
+import { GossipStreams } from '../../../../src/cluster/network/workarounds/gossip-streams.ts'
+import { Telemetry } from '../../../../src/cluster/telemetry.ts'
+
+describe('a connection on which gossip stops while syncs work', () => {
+  test.for([2, 6])('is replaced in a cluster of %i', async (size) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [deaf, ...others] = (await cluster.add(size)) as [VirtualServer, ...VirtualServer[]]
+    await cluster.pass(3000)
+
+    const handlers = deaf.network.handlers!
+    const broken = new Set(others.map(({ node }) => node.peer))
+    deaf.network.handlers = {
+      ...handlers,
+      onMessage: (data, from) => !broken.has(from) && handlers.onMessage(data, from),
+      onDisconnect(peer, host) {
+        broken.delete(peer)
+        handlers.onDisconnect(peer, host)
+      },
+    }
+    for (let second = 0; second < 10; second += 1) {
+      void deaf.node.check()
+      await cluster.pass(1000)
+    }
+    expect([...broken]).toEqual([])
+  })
+})
+
+describe('a connection that has closed while gossipsub opened its stream', () => {
+  test('does not hold up the next one', async () => {
+    const remotePeer = { equals: () => true }
+    const silentConnection = () => ({
+      remotePeer,
+      status: 'open',
+      newStream: vi.fn(() => new Promise(() => {})),
+    })
+    const gossipsub: Topology = {
+      onConnect: (_, connection) => void Promise.allSettled([connection.newStream('/meshsub')]),
+    }
+    const register = vi.fn()
+    const streams = new GossipStreams(new Telemetry(silentLog, systemClock))
+    await streams.registrar({ register } as never).register('/meshsub', gossipsub)
+    const connect = (connection: object) =>
+      register.mock.lastCall![1].onConnect(remotePeer, connection)
+
+    const first = silentConnection()
+    connect(first)
+    first.status = 'aborted'
+    const second = silentConnection()
+    connect(second)
+    expect(second.newStream).toHaveBeenCalledOnce()
+  })
+})
+
+describe('a message of the last run of a server that has waited in a buffer', () => {
+  test('raises no alarm for a duplicate entity ID', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b] = (await cluster.add(2)) as [VirtualServer, VirtualServer]
+    await cluster.pass(3000)
+    const alarms: string[] = []
+    a.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
+
+    const lastRun = b.node.peer
+    const buffered: Uint8Array[] = []
+    b.network.publish = (data) => void buffered.push(data)
+    cluster.hub.pause(a.name)
+    await cluster.pass(7000)
+    b.kill({ power: true })
+    await b.start()
+    cluster.hub.resume(a.name)
+
+    await cluster.pass(2500)
+    for (const data of buffered) a.network.handlers!.onMessage(data, lastRun)
+    await cluster.pass(5000)
+    expect(alarms).toEqual([])
+  })
+
+  test('does not keep the cluster syncing if it is a goodbye', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [a, b] = (await cluster.add(5)) as [VirtualServer, VirtualServer]
+    await cluster.pass(3000)
+
+    const lastRun = b.node.peer
+    const publish = vi.spyOn(b.network, 'publish')
+    await b.stop({ returnMs: 60_000 })
+    await b.start()
+    await cluster.pass(3000)
+    a.network.handlers!.onMessage(publish.mock.lastCall![0], lastRun)
+
+    await cluster.pass(3000)
+    const request = vi.spyOn(a.network, 'request')
+    await cluster.pass(20_000)
+    expect(request).toHaveBeenCalledTimes(4)
+  })
+})

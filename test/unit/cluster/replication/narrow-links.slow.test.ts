@@ -1,0 +1,71 @@
+/** Lamps during an import, on narrow links that the importing node does not see as far. */
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+
+const channels = ['shared_db', 'device_state']
+const valueCount = 10_000
+
+/** Imports, and changes a lamp in each step. Returns the longest time that a lamp took. */
+async function longestLampMs(
+  { cluster, node }: VirtualServer,
+  watcher: VirtualServer,
+): Promise<number> {
+  await cluster.pass(15_000)
+  const delays: number[] = []
+  watcher.node.addEventListener(
+    'change',
+    ({ detail: { key } }) => delays.push(cluster.clock.now() - Number(key.split('/')[1])),
+    { channel: 'device_state' },
+  )
+
+  for (let number = 1; number <= valueCount; number += 1) {
+    void node.set(
+      'shared_db',
+      `cidname/0171${5_000_000 + 17 * number}`,
+      `Customer ${number * 7919}`,
+    )
+    if (number % 500 > 0) continue
+
+    await cluster.pass(5)
+    void node.set('device_state', `PJSIP/${cluster.clock.now()}`, 'RINGING')
+    await cluster.letRun(node.drain())
+  }
+  await cluster.waitFor(() => delays.length === valueCount / 500, 60_000)
+  return Math.max(...delays)
+}
+
+describe('drain()', () => {
+  test('keeps lamps within a second at 2 Mbit/s with a round trip of 1 ms', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond: 2000 })
+    const [office, branch] = await cluster.add(2, { channels, peers: ['server1'] })
+
+    expect(await longestLampMs(office!, branch!)).toBeLessThan(1000)
+  })
+
+  test('keeps lamps within a second for a branch behind a relay at 512 kbit/s', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server3'], { kbitPerSecond: 512, nat: true })
+    cluster.hub.firewall('server3', 'server2')
+    const [, importer, branch] = await cluster.add(3, { channels, peers: ['server1'] })
+
+    expect(await longestLampMs(importer!, branch!)).toBeLessThan(1000)
+  })
+
+  test('does not wait for a neighbour on the LAN that keeps up', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [importer] = await cluster.add(3, { channels })
+    await cluster.pass(2000)
+
+    for (let step = 0; step < 3; step += 1) {
+      for (let number = 0; number < 500; number += 1) {
+        void importer!.node.set('shared_db', `desk/${step}-${number}`, 'x')
+      }
+      let isDrained = false
+      void importer!.node.drain().then(() => (isDrained = true))
+      await cluster.pass(0)
+      expect(isDrained).toBe(true)
+      await cluster.pass(10)
+    }
+  })
+})

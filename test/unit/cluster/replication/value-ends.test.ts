@@ -1,0 +1,115 @@
+/** The ways in which a lasting value ends, where they meet restarts, ties and the entry limit. */
+import type { NodeOptions } from 'lampfield'
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+
+const db = 'shared_db'
+const channels = [db, 'device_state']
+
+async function startTwo(options: NodeOptions = {}) {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [a, b] = (await cluster.add(2, { channels, ...options })) as [VirtualServer, VirtualServer]
+  await cluster.pass(1000)
+  return { cluster, a, b }
+}
+
+async function restartAll(cluster: VirtualCluster, downMs: number): Promise<void> {
+  for (const server of cluster.servers) await server.stop()
+  await cluster.pass(downMs)
+  for (const server of cluster.servers) await server.start()
+  await cluster.pass(1500)
+}
+
+describe('a value that has expired while its server was down', () => {
+  test('does not return after unset when a server with a slow clock joins', async () => {
+    const { cluster, a, b } = await startTwo()
+    await a.node.set(db, 'visitor/1', 'lobby', { ttlMs: 60_000 })
+    await restartAll(cluster, 70_000)
+    expect(await b.node.unset(db, 'visitor/1')).toBe(false)
+
+    const [slow] = await cluster.add(1, { channels })
+    slow!.clockOffsetMs = -86_400_000
+    await cluster.pass(10_000)
+    expect(cluster.servers.flatMap(({ node }) => node.list(db))).toEqual([])
+  })
+
+  test('is not shown by the slow clock of a neighbour that has deleted it', async () => {
+    const { cluster, a, b } = await startTwo()
+    await a.node.set(db, 'visitor/1', 'lobby', { ttlMs: 60_000 })
+    await a.stop()
+    await cluster.pass(100)
+    await b.node.unset(db, 'visitor/1')
+    b.clockOffsetMs = -86_400_000
+    await cluster.pass(70_000)
+
+    const shown: unknown[] = []
+    await a.start({}, (node) =>
+      node.addEventListener('change', ({ detail }) => shown.push(detail.after)),
+    )
+    await cluster.pass(5000)
+    expect(shown).toEqual([])
+  })
+
+  test('does not count against entriesMax', async () => {
+    const { cluster, a } = await startTwo({ entriesMax: 100 })
+    for (let run = 0; run < 12; run += 1) {
+      await restartAll(cluster, 70_000)
+      for (let number = 0; number < 10; number += 1) {
+        await a.node.set(db, `visitor/${run}-${number}`, 'lobby', { ttlMs: 60_000 })
+      }
+    }
+    expect(a.node.list(db)).toHaveLength(10)
+  })
+})
+
+describe('of two writes in one millisecond', () => {
+  test('the expiry of the loser does not delete the winner', async () => {
+    const { cluster, a, b } = await startTwo()
+    void a.node.set(db, 'site/mode', 'night', { ttlMs: 2000 })
+    void b.node.set(db, 'site/mode', 'day')
+
+    await cluster.pass(10_000)
+    expect([a, b].map(({ node }) => node.get(db, 'site/mode'))).toEqual(['day', 'day'])
+  })
+})
+
+describe('tombstones', () => {
+  test('do not push their server over entriesMax, so its lamps stay on', async () => {
+    const { cluster, a, b } = await startTwo({ entriesMax: 100 })
+    for (let number = 0; number < 80; number += 1) await a.node.set(db, `desk/${number}`, 'x')
+    for (let number = 0; number < 30; number += 1) {
+      await b.node.set('device_state', `PJSIP/${number}`, 'INUSE')
+    }
+    await cluster.pass(1000)
+
+    for (const { key } of b.node.list(db)) await b.node.unset(db, key)
+    await cluster.pass(1000)
+    expect(a.node.list('device_state')).toHaveLength(30)
+    expect(a.node.list(db)).toEqual([])
+  })
+})
+
+describe('a lasting value with a signal', () => {
+  const { signal } = new AbortController()
+
+  test.for([{}, { returnMs: 5000 }, { handOverMs: 1000 }])(
+    'is withdrawn when a node without a fixed entity ID stops with %j',
+    async (options) => {
+      const { cluster, a, b } = await startTwo({ entityId: undefined, storage: undefined })
+      await a.node.set(db, 'lock/1', 'held', { signal })
+      await cluster.waitFor(() => b.node.get(db, 'lock/1') === 'held')
+
+      await a.stop(options)
+      await cluster.waitFor(() => b.node.get(db, 'lock/1') === undefined, 1000)
+    },
+  )
+
+  test('stays during a planned restart of a node with a fixed entity ID', async () => {
+    const { cluster, a, b } = await startTwo()
+    await a.node.set(db, 'lock/1', 'held', { signal })
+    await a.stop({ returnMs: 5000 })
+
+    await cluster.pass(1000)
+    expect(b.node.get(db, 'lock/1')).toBe('held')
+  })
+})

@@ -1,0 +1,120 @@
+/** What a node logs and counts when something fails. */
+import type { NodeOptions } from 'lampfield'
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { GossipMessage } from '../../../src/cluster/feed/messages.ts'
+import { forge } from '../../support/hostile-member.ts'
+import { cutOffSync } from '../../support/sync-faults.ts'
+
+/** Three servers, of which the first one has these options, and logs into `lines`. */
+async function startLogged(options: NodeOptions = {}) {
+  const lines: string[] = []
+  const at = (level: string) => (line: string) => void lines.push(`${level} ${line}`)
+  const log = { error: at('error'), warn: at('warn'), info: at('info'), debug: at('debug') }
+
+  const cluster = new VirtualCluster({ seed: 1 })
+  await cluster.add(1, { log, ...options })
+  await cluster.add(2)
+  await cluster.pass(2000)
+  const [a, b, c] = cluster.servers as [VirtualServer, VirtualServer, VirtualServer]
+  return { cluster, lines, a, b, c }
+}
+
+describe('the log', () => {
+  test('tells of a join, a partition and its healing at the level debug', async () => {
+    const { cluster, lines } = await startLogged()
+    cluster.hub.partition(['server1'])
+    await cluster.pass(8000)
+    cluster.hub.heal()
+    await cluster.pass(3000)
+
+    const sync = /sync with server2#\S+ \(new connection\): \d+ bytes in \d+ ms/
+    const story = [
+      /connected with/,
+      sync,
+      /this node is ready after/,
+      /status of server2#\S+: suspect \(may-refute\)/,
+      /status of server2#\S+: dead \(silent\)/,
+      /connected with server2/,
+      sync,
+    ]
+    expect(lines.join('\n')).toMatch(new RegExp(story.map(({ source }) => source).join('[^]*')))
+  })
+
+  test('of a healthy cluster has only debug lines', async () => {
+    const { cluster, lines } = await startLogged()
+    lines.length = 0
+    await cluster.pass(60_000)
+    expect(lines.filter((line) => !line.startsWith('debug'))).toEqual([])
+  })
+
+  test('cannot be filled by a peer', async () => {
+    const { cluster, lines, a, b } = await startLogged()
+    for (let count = 0; count < 1000; count += 1) b.network.publish(Uint8Array.of(255))
+    await cluster.pass(100)
+
+    expect(a.node.stats()['dropped_undecodable']).toBe(1000)
+    expect(lines.filter((line) => line.includes('dropped a message'))).toHaveLength(30)
+  })
+})
+
+describe('a failed sync', () => {
+  test('is counted, and logged with its peer and cause', async () => {
+    const { cluster, lines, a } = await startLogged()
+    cutOffSync(a, 1)
+    await cluster.pass(5000)
+
+    expect(a.node.stats()).toMatchObject({ syncs_failed: 1, internal_errors: 0 })
+    expect(lines).toContainEqual(
+      expect.stringMatching(/^debug sync with server.*failed: its response was cut off/),
+    )
+  })
+
+  test('fails the simulation with its stack if a bug is the cause', async () => {
+    const { cluster, lines, a } = await startLogged()
+    cutOffSync(a, 1, () => {
+      throw new TypeError('a bug')
+    })
+
+    await expect(cluster.pass(5000)).rejects.toThrow(/TypeError: a bug\n +at /)
+    expect(lines).toContainEqual(
+      expect.stringMatching(/^error internal error in a sync with server/),
+    )
+  })
+})
+
+describe('stats()', () => {
+  test('counts dials by their result', async () => {
+    const { a } = await startLogged({ peers: ['server2', 'gone'] })
+    expect(a.node.stats()['dials_connected']).toBeGreaterThan(0)
+    expect(a.node.stats()['dials_failed']).toBeGreaterThan(0)
+  })
+
+  test('counts a message with a forged signature', async () => {
+    const { cluster, a, b, c } = await startLogged()
+    await cluster.letRun(forge(b, c, 'PJSIP/100'))
+    await cluster.pass(100)
+    expect(a.node.stats()['dropped_signature']).toBe(1)
+  })
+
+  test('counts a message whose updates have another hash', async () => {
+    const { cluster, a, b } = await startLogged()
+    await cluster.pass(100)
+    const publish = b.network.publish.bind(b.network)
+    b.network.publish = (data) =>
+      publish(
+        GossipMessage.encode({ ...GossipMessage.decode(data), updates: [Uint8Array.of(0, 0)] }),
+      )
+
+    await b.node.set('device_state', 'PJSIP/100', 'INUSE')
+    await cluster.pass(100)
+    expect(a.node.stats()['dropped_hash']).toBe(1)
+  })
+
+  test('counts the messages of a server with too many entries', async () => {
+    const { cluster, a, b } = await startLogged({ entriesMax: 2 })
+    for (const number of [1, 2, 3]) await b.node.set('device_state', `PJSIP/${number}`, 'INUSE')
+    await cluster.pass(100)
+    expect(a.node.stats()['dropped_limit']).toBeGreaterThan(0)
+  })
+})
