@@ -1,4 +1,5 @@
 import { describe, test } from 'vitest'
+import { simulateJoins } from './generators/joins.ts'
 import { simulateLasting } from './generators/lasting-values.ts'
 import { simulate } from './generators/one-network.ts'
 import { simulateScenes } from './generators/rare-scenarios.ts'
@@ -19,9 +20,6 @@ const further: [seed: number, size: number][] = [
 ]
 
 const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
-
-/** The clock of a new neighbour is behind, and a hidden value has been deleted meanwhile. */
-const hiddenAndDeleted = 800
 
 describe('random histories of the engine', () => {
   // Most clusters have two or three servers. There, no other server makes up for a fault.
@@ -61,7 +59,7 @@ describe('random histories of the engine', () => {
     },
   )
 
-  test.each([...seeds(40), 119, hiddenAndDeleted])(
+  test.each([...seeds(40), 119, 800])(
     'invariants 1, 12, 13 and 16 hold in the random history %i of lasting values',
     async (seed) => {
       await simulateLasting(seed).catch((cause: Error) => {
@@ -72,6 +70,15 @@ describe('random histories of the engine', () => {
       })
     },
   )
+
+  test.each(seeds(30))('invariants 12, 14 and 19 hold in the random join %i', async (seed) => {
+    await simulateJoins(seed).catch((cause: Error) => {
+      throw new Error(
+        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --joins --verbose`,
+        { cause },
+      )
+    })
+  })
 
   test.each(seeds(5))(
     'invariants 1, 5, 9 and 10 hold in the rare scenarios with seed %i',

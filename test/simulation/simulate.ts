@@ -1,11 +1,12 @@
 /**
  * Random histories: `npm run simulate -- [histories] [first seed] [--servers N | --sites |
- * --topologies | --lasting | --scenes] [--verbose] [--first]`. A failure names its seed, and the
- * seed repeats it.
+ * --topologies | --lasting | --joins | --scenes] [--verbose] [--first]`. A failure names its seed,
+ * and the seed repeats it.
  */
 import { AssertionError } from 'node:assert'
 import { parseArgs } from 'node:util'
 import { Fingerprint } from './fingerprint.ts'
+import { simulateJoins } from './generators/joins.ts'
 import { simulateLasting } from './generators/lasting-values.ts'
 import { simulate } from './generators/one-network.ts'
 import { simulateScenes } from './generators/rare-scenarios.ts'
@@ -20,6 +21,7 @@ const { positionals, values } = parseArgs({
     sites: flag,
     topologies: flag,
     lasting: flag,
+    joins: flag,
     scenes: flag,
     verbose: flag,
     first: flag,
@@ -31,6 +33,7 @@ const [histories = 100, first = 1] = positionals.map(Number)
 
 const kinds = {
   lasting: simulateLasting,
+  joins: simulateJoins,
   topologies: simulateTopology,
   sites: simulateSites,
   scenes: simulateScenes,

@@ -5,6 +5,7 @@
  */
 import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { cutOffSync } from '../../support/sync-faults.ts'
 import { ids, LastingOracle, settleMs, type Host, type Write } from '../oracle/lasting.ts'
 import { partsOf } from '../oracle/server.ts'
 import { libraryOf, type Release } from '../../support/releases.ts'
@@ -54,12 +55,15 @@ class History {
     [1, (host) => this.#pause(host)],
     [1, (host) => this.#compact(host)],
     [1, () => this.#spendWeekend()],
+    [1, () => this.#restartAll()],
+    [1, (host) => this.#replaceAllBut(host)],
   ]
 
   constructor(cluster: VirtualCluster, isVerbose: boolean) {
     this.#cluster = cluster
     this.#isVerbose = isVerbose
-    this.#earlierRelease = cluster.random() < 0.3 ? this.#pick(['0.4', '0.5'] as const) : undefined
+    this.#earlierRelease =
+      cluster.random() < 0.3 ? this.#pick(['0.4', '0.5', '0.6'] as const) : undefined
     // A copy that release 0.4 has kept lacks its dot, so only the deletion itself defeats it.
     this.#deletionsMax = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
     const forgetsDeletions = this.#deletionsMax <= 2
@@ -196,6 +200,7 @@ class History {
 
     this.#oracle.onReturn()
     await server.start({}, (node) => this.#oracle.watch(host, node))
+    if (this.#cluster.random() < 0.3) cutOffSync(server, this.#pick([1, 2, 3, 4, 5, 6]))
     host.isRunning = true
   }
 
@@ -222,6 +227,22 @@ class History {
     if (fate === 'restored') this.#replaceDisk(host, host.backup)
     if (fate === 'lost') this.#replaceDisk(host, undefined)
     if (fate === 'damaged') this.#damageDisk(host)
+  }
+
+  async #restartAll(): Promise<void> {
+    for (const host of this.#hosts) if (host.isRunning) await this.#end(host)
+    for (const host of this.#hosts) await this.#start(host)
+  }
+
+  /** Empty servers take the place of the others, and join at once. */
+  async #replaceAllBut(survivor: Host): Promise<void> {
+    const others = this.#hosts.filter((host) => host !== survivor)
+    for (const host of others) {
+      if (host.isRunning) await this.#end(host)
+      this.#replaceDisk(host, undefined)
+    }
+    this.#log('all disks are lost, except that of', survivor.server.name)
+    for (const host of others) await this.#start(host)
   }
 
   #replaceDisk(host: Host, backup: Host['backup']): void {

@@ -1,5 +1,6 @@
 /** The base of a random history: a virtual cluster, draws from its seed, a log and a verdict. */
 import { AssertionError } from 'node:assert'
+import type { Log } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 
 export class RandomHistory extends VirtualCluster {
@@ -24,6 +25,12 @@ export class RandomHistory extends VirtualCluster {
 
   log(...what: readonly unknown[]): void {
     if (this.#isVerbose) process.stdout.write(`${this.now.toFixed(1)} ${what.join(' ')}\n`)
+  }
+
+  /** The log of a node, for `--verbose`. */
+  logOf(name: string): Log {
+    const write = (line: string): void => this.log(name, line)
+    return { error: write, warn: write, info: write, debug: write }
   }
 
   fail(invariant: number, problem: string): never {

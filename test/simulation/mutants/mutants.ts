@@ -16,7 +16,15 @@ export interface Fault {
   readonly test?: string
 }
 
-export type Kind = 'network' | 'bridge' | 'sites' | 'topologies' | 'lasting' | 'scenes' | 'tests'
+export type Kind =
+  | 'network'
+  | 'bridge'
+  | 'sites'
+  | 'topologies'
+  | 'lasting'
+  | 'joins'
+  | 'scenes'
+  | 'tests'
 
 export const faults: Record<Kind, readonly Fault[]> = {
   network: [
@@ -82,9 +90,9 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'missing updates are not fetched',
       invariant: 8,
-      find: "if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from })",
+      find: "if (via === 'gossip') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' })",
       replace:
-        "if (via === 'sync') events.emit({ type: 'sync-wanted', peer: from }); else if (true) return;",
+        "if (via === 'sync') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' }); else if (true) return;",
       servers: 3,
       seed: 8,
     },
@@ -246,8 +254,8 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a standby is not passed on',
       invariant: 14,
-      find: '!isLive(member) || member === asker',
-      replace: '!feed.isActive || member === asker',
+      find: 'isLive(member) && member.feed.canBePassedOn',
+      replace: 'member.feed.isActive && member.feed.canBePassedOn',
       seed: 3,
     },
     {
@@ -383,12 +391,31 @@ export const faults: Record<Kind, readonly Fault[]> = {
       replace: '',
       seed: 33,
     },
+  ],
+  joins: [
     {
       name: 'a value that has lost is shown during a join',
       invariant: 12,
-      find: "via === 'sync' && this.#comparing.has(from)",
+      find: 'exchange.partsFor(buckets), ...winners',
+      replace: 'exchange.partsFor(buckets)',
+    },
+    {
+      name: 'a tombstone that is forgotten during a join lets its victim through',
+      invariant: 12,
+      find: 'registers.hasRetired(stamp)',
       replace: 'false',
-      seed: 201,
+    },
+    {
+      name: 'a sync with another new server makes a node ready',
+      invariant: 19,
+      find: "header.stage ?? 'joined'",
+      replace: "'joined'",
+    },
+    {
+      name: 'a new server does not tell its neighbours that it is fetching',
+      invariant: 19,
+      find: "isFetching ? 'fetching'",
+      replace: "false ? 'fetching'",
     },
   ],
   scenes: [
@@ -461,7 +488,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a check compares only the feeds',
       invariant: 15,
-      find: 'states.take(inquiry, response.shown ?? [])',
+      find: 'states.take(inquiry, result.header.shown ?? [])',
       replace: '[]',
       test: 'names a key and both values',
     },

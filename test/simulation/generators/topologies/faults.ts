@@ -63,6 +63,15 @@ const ofServer: Record<string, (target: Target) => End | Promise<End>> = {
     return () => host.start()
   },
 
+  async 'quick restarts'({ history, host }) {
+    for (let count = 0; count < 3; count += 1) {
+      await host.stop({ returnMs: 60_000 })
+      await host.start()
+      await history.pass(1200 * history.random() ** 2)
+    }
+    return () => {}
+  },
+
   takeover({ host }) {
     if (host.partner?.state === 'running') {
       host.changeRole()

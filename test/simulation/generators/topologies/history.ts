@@ -36,6 +36,7 @@ class TopologyHistory extends RandomHistory {
     await this.pass(3000 * this.random())
     await this.#expectNoFalseAgreement()
     await this.#converge()
+    await this.#expectIdleSyncRate()
     await this.#expectAgreement()
     await this.#expectQuickGossip()
     await this.#expectOneLeaderInSplitPair()
@@ -93,6 +94,21 @@ class TopologyHistory extends RandomHistory {
         rightSince = this.now + stepMs
       }
       await this.pass(stepMs)
+    }
+  }
+
+  /** An idle node syncs once in five heartbeats. Without forwarding, syncs carry heartbeats too. */
+  async #expectIdleSyncRate(): Promise<void> {
+    if (!this.hub.isForwarding) return
+
+    const { current } = this.#topology
+    const syncsOf = ({ node }: Host): number => node.stats()['syncs_completed']!
+    const startedAt = this.now
+    for (let busy = current; busy.length > 0;) {
+      if (this.now > startedAt + 15_000) this.fail(14, `${namesOf(busy).join()} keep syncing`)
+      const before = busy.map(syncsOf)
+      await this.pass(5000)
+      busy = busy.filter((host, index) => syncsOf(host) - before[index]! > 2)
     }
   }
 

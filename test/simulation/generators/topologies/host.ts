@@ -38,7 +38,7 @@ export class Host {
 
   constructor(history: RandomHistory, { name, entityId, peers, line, parent }: Place) {
     this.#history = history
-    this.server = new VirtualServer(history, name, { entityId, peers })
+    this.server = new VirtualServer(history, name, { entityId, peers, log: history.logOf(name) })
     this.name = name
     this.entity = entityId
     this.line = line
@@ -133,9 +133,6 @@ export class Host {
   }
 
   #watch(node: Node): void {
-    node.addEventListener('member', ({ detail }) => {
-      this.#history.log(this.name, 'sees', detail.name, detail.to)
-    })
     node.addEventListener('change', ({ detail: { key, after } }) => {
       if (after === undefined && this.release === undefined) this.lostLamps.push(key)
     })

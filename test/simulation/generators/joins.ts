@@ -1,0 +1,121 @@
+/**
+ * Random histories in which empty servers of a branch join at once across a WAN link, after the
+ * authors of some lasting values were removed. `npm run simulate -- --joins` runs them.
+ */
+import type { VirtualLine, VirtualServer } from 'lampfield/testing'
+import { cutOffSync } from '../../support/sync-faults.ts'
+import { RandomHistory } from './random-history.ts'
+
+const db = 'shared_db'
+
+/** Throws if invariant 12, 14 or 19 does not hold. */
+export async function simulateJoins(seed: number, { isVerbose = false } = {}): Promise<void> {
+  await new JoinHistory(seed, { isVerbose }).run()
+}
+
+class JoinHistory extends RandomHistory {
+  readonly #options = { channels: [db], deletionsMax: this.pick([0, 10_000]) }
+  /** The last write of each key that was not deleted. */
+  readonly #values = new Map<string, string>()
+  readonly #staleValues: string[] = []
+
+  async run(): Promise<void> {
+    const office = await this.add(this.pick([2, 3]), this.#options)
+    await this.pass(2000)
+    for (const server of office) await this.#write(server)
+    await office.pop()!.stop()
+
+    if (this.chance(0.3)) {
+      this.log('== the whole cluster restarts')
+      for (const server of office) await server.stop()
+      for (const server of office) await server.start()
+    }
+    await this.pass(this.pick([0, 5000]))
+
+    await this.#expectCompleteJoin(await this.#addBranch())
+  }
+
+  async #write({ name, node }: VirtualServer): Promise<void> {
+    for (let number = this.pick([3, 50, 1000]); number > 0; number -= 1) {
+      const key = `desk/${number}`
+      if (this.chance(0.2)) {
+        this.#values.delete(key)
+        await node.unset(db, key)
+      } else {
+        this.#values.set(key, name)
+        await node.set(db, key, name)
+      }
+    }
+    await this.pass(200)
+  }
+
+  /** The first server has the head office as its seed. The others may know only their LAN. */
+  async #addBranch(): Promise<VirtualServer[]> {
+    const names = Array.from(
+      { length: this.pick([1, 2, 3]) },
+      (_, index) => `server${this.servers.length + index + 1}`,
+    )
+    const link = {
+      roundTripMs: this.pick([20, 250, 600]),
+      kbitPerSecond: this.pick([128, 512, 10_000]),
+      nat: this.chance(0.5),
+    }
+    const line = this.hub.line(names, link)
+    this.log('== a branch joins', names, JSON.stringify(link))
+
+    const branch: VirtualServer[] = []
+    for (const name of names) {
+      const seeds = branch.length === 0 || this.chance(0.5) ? ['server1'] : []
+      const peers = this.chance(0.3) ? ['gone', ...seeds] : seeds
+      const [server] = await this.add(1, { ...this.#options, peers, log: this.logOf(name) })
+      this.#watch(server!)
+      if (this.chance(0.5)) this.#disturb(server!, line)
+      branch.push(server!)
+    }
+    return branch
+  }
+
+  #watch({ name, node }: VirtualServer): void {
+    node.addEventListener('change', ({ detail: { key, after } }) => {
+      if (after !== this.#values.get(key)) {
+        this.#staleValues.push(`${name} shows ${String(after)} for ${key}`)
+      }
+    })
+  }
+
+  /** A sync is cut off. If the server has met the head office by then, an outage can follow. */
+  #disturb(server: VirtualServer, line: VirtualLine): void {
+    cutOffSync(server, Math.ceil(30 * this.random() ** 2), () => {
+      const isConnected = server.node
+        .members()
+        .some(({ name, connected }) => name === 'server1' && connected)
+      if (!isConnected || line.isOut || this.chance(0.5)) return
+
+      this.log('== outage')
+      line.isOut = true
+      this.clock.after(4000, () => void (line.isOut = false))
+    })
+  }
+
+  async #expectCompleteJoin(branch: readonly VirtualServer[]): Promise<void> {
+    const endAt = this.now + 120_000
+    const joining = new Set(branch)
+
+    while (joining.size > 0) {
+      await this.pass(25)
+      if (this.#staleValues.length > 0) this.fail(12, this.#staleValues[0]!)
+
+      for (const server of joining) {
+        const { name, node } = server
+        if (this.now > endAt) this.fail(14, `${name} has not joined`)
+        if (!node.hasJoined()) continue
+
+        joining.delete(server)
+        const { size } = node.snapshot(db)
+        if (size < this.#values.size) {
+          this.fail(19, `${name} has joined with ${size} of ${this.#values.size} values`)
+        }
+      }
+    }
+  }
+}
