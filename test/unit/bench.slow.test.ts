@@ -5,8 +5,10 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { differencesOf } from '../../bench/suites/healing.ts'
 import { plotOf } from '../../bench/report/plots.ts'
-import { withResult } from '../../bench/report/publish.ts'
+import { tablesFile, withResult } from '../../bench/report/publish.ts'
+import { quotations } from '../../bench/report/quotations.ts'
 import { Result } from '../../bench/report/result.ts'
+import { readSection } from '../../bench/report/sections.ts'
 import { makeDirectory } from '../support/machine.ts'
 import { read, root } from '../support/manual-pages.ts'
 import { until } from '../support/wait.ts'
@@ -153,6 +155,11 @@ describe('the published tables', () => {
       'Suite `real`: revision a, load 1.',
       'Suite `join`: revision b, load 1.',
     ])
+  })
+
+  test.each(Object.entries(quotations))('agree with the figures in %s', (file, quote) => {
+    const wordsOf = (markdown = ''): string[] => markdown.match(/[^\s|-]+/g) ?? []
+    expect(wordsOf(readSection(read(file), 'bench'))).toEqual(wordsOf(quote(read(tablesFile))))
   })
 })
 
