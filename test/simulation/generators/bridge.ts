@@ -1,8 +1,8 @@
 /**
  * Random histories of two or three PBX servers in virtual time: `npm run simulate:bridge --
- * [histories] [first seed] [--verbose]`. People and programs change switches, forwardings and
- * mailboxes, while Asterisks and nodes restart at any moment. They check invariant 11: a shared
- * switch or a mailbox changes only when a person or a program changed it.
+ * [histories] [first seed] [--verbose] [--hash] [--trace]`. People and programs change switches,
+ * forwardings and mailboxes, while Asterisks and nodes restart at any moment. They check invariant
+ * 11: a shared switch or a mailbox changes only when a person or a program changed it.
  */
 import assert, { AssertionError } from 'node:assert/strict'
 import { parseArgs } from 'node:util'
@@ -12,6 +12,7 @@ import type { MailboxCounts } from '../../../src/model/mailbox.ts'
 import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+import { BridgeFingerprint } from '../bridge-fingerprint.ts'
 
 const switches = ['Custom:DAYNIGHT10', 'Custom:shift']
 const mailboxes = ['100@default', '101@default']
@@ -41,9 +42,15 @@ const textOf = (value: unknown): string =>
     : String(value)
 const countsText = (counts: Counts | undefined): string => `${counts?.new ?? 0}/${counts?.old ?? 0}`
 
+interface HistoryOptions {
+  /** Prints each step, and the debug log of the bridges. */
+  readonly isVerbose?: boolean
+  readonly onEffect?: (effect: string) => void
+}
+
 class History {
   readonly #cluster: VirtualCluster
-  readonly #isVerbose: boolean
+  readonly #options: HistoryOptions
   readonly #sites: VirtualSite[] = []
   readonly #isStorageShared: boolean
   /** Since all servers last agreed. */
@@ -61,9 +68,9 @@ class History {
   readonly #phoneStates = new Map<VirtualSite, Set<string>>()
   readonly #violations: string[] = []
 
-  constructor(seed: number, isVerbose: boolean) {
+  constructor(seed: number, options: HistoryOptions) {
     this.#cluster = new VirtualCluster({ seed })
-    this.#isVerbose = isVerbose
+    this.#options = options
     this.#isStorageShared = this.#chance(0.2)
   }
 
@@ -79,6 +86,7 @@ class History {
       }
     }
     await this.#calm()
+    this.#assertNoErrors()
   }
 
   async #install(): Promise<void> {
@@ -102,6 +110,9 @@ class History {
       )
       const { asterisk } = site
       this.#sites.push(site)
+      site.onDebug = (line) => this.#log(site, `  ${line}`)
+      site.onEffect = (effect) =>
+        this.#options.onEffect?.(`${this.#cluster.clock.now()} ${server.name} ${effect}`)
       for (let phone = this.#pick([1, 9, 40]); phone > 0; phone--) {
         asterisk.own.set(this.#phoneOf(site, phone), 'NOT_INUSE')
       }
@@ -442,6 +453,13 @@ class History {
     return areInOrder || isFound ? [last.value] : [agreed, ...acts.map(({ value }) => value)]
   }
 
+  /** The bridge logs only unexpected failures as errors. */
+  #assertNoErrors(): void {
+    for (const { server, errors } of this.#sites) {
+      assert(errors.length === 0, `${server.name} has logged an error: ${errors[0]}`)
+    }
+  }
+
   #violate(site: VirtualSite, what: string): void {
     this.#violations.push(`${site.server.name} ${what}`)
   }
@@ -451,6 +469,7 @@ class History {
   async #pass(ms: number): Promise<void> {
     await this.#cluster.pass(ms)
     assert(this.#violations.length === 0, `invariant 11: ${this.#violations[0]}`)
+    this.#assertNoErrors()
   }
 
   #chance(probability: number): boolean {
@@ -462,7 +481,7 @@ class History {
   }
 
   #log(site: VirtualSite | undefined, text: string): void {
-    if (this.#isVerbose) {
+    if (this.#options.isVerbose === true) {
       process.stdout.write(
         `${(this.#cluster.clock.now() / 1000).toFixed(3)} ${site?.server.name ?? ''} ${text}\n`,
       )
@@ -471,24 +490,30 @@ class History {
 }
 
 /** Rejects if the history of this seed breaks an invariant. */
-export const simulate = (seed: number, isVerbose = false): Promise<void> =>
-  new History(seed, isVerbose).run()
+export const simulate = (seed: number, options: HistoryOptions = {}): Promise<void> =>
+  new History(seed, options).run()
 
 if (process.argv[1] === import.meta.filename) {
   const flag = { type: 'boolean', default: false } as const
   const { positionals, values } = parseArgs({
     allowPositionals: true,
-    options: { verbose: flag, first: flag },
+    options: { verbose: flag, first: flag, hash: flag, trace: flag },
   })
   const [histories = 100, first = 1] = positionals.map(Number)
   let failed = 0
   for (let seed = first; seed < first + histories && !(failed > 0 && values.first); seed++) {
-    await simulate(seed, values.verbose).catch((error: Error) => {
+    const fingerprint = values.hash || values.trace ? new BridgeFingerprint() : undefined
+    const onEffect = (effect: string): void => {
+      const line = fingerprint?.add(effect)
+      if (values.trace) process.stdout.write(`${line}\n`)
+    }
+    await simulate(seed, { isVerbose: values.verbose, onEffect }).catch((error: Error) => {
       failed++
       process.stdout.write(
         `seed ${seed}: ${error instanceof AssertionError ? error.message : error.stack}\n`,
       )
     })
+    if (fingerprint !== undefined) process.stdout.write(`seed ${seed}: ${fingerprint.digest()}\n`)
   }
   process.stdout.write(`${failed} of ${histories} histories failed\n`)
   process.exitCode = failed === 0 ? 0 : 1

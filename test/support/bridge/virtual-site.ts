@@ -6,7 +6,7 @@ import { Bridge } from '../../../src/asterisk/bridge.ts'
 import type { Files, Udp } from '../../../src/asterisk/machine.ts'
 import type { Address, AsteriskSettings } from '../../../src/asterisk/settings.ts'
 import { followedKinds } from '../../../src/asterisk/switch-table.ts'
-import { silentLog, type Clock } from '../../../src/cluster/environment.ts'
+import type { Clock } from '../../../src/cluster/environment.ts'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { ScriptedAsterisk, type ScriptedOptions } from './scripted-asterisk.ts'
@@ -16,14 +16,20 @@ const ports = { asterisk: 5060, node: 5070 }
 export class VirtualSite {
   readonly server: VirtualServer
   readonly asterisk: ScriptedAsterisk
+  readonly errors: string[] = []
   readonly warnings: string[] = []
   readonly infos: string[] = []
   /** A full disk refuses new files, and has some room in the last block of the others. */
   isDiskFull = false
   /** Undefined while the node does not run. */
   bridge: Bridge | undefined
+  /** Gets each datagram, each write to the cluster and each write to a file of the bridge. */
+  onEffect: ((effect: string) => void) | undefined
+  /** Gets each line of the bridge's debug log. */
+  onDebug: ((line: string) => void) | undefined
+  /** The files of the bridge, by name. */
+  readonly disk = new Map<string, string>()
   readonly #settings: AsteriskSettings
-  readonly #texts = new Map<string, string>()
   readonly #bound = new Map<number, (data: Buffer, from: Address) => void>()
   /** The process of the node. */
   #process = { isAlive: true }
@@ -65,6 +71,7 @@ export class VirtualSite {
     const process = (this.#process = { isAlive: true })
     let bridge: Bridge
     await this.server.start({ prepare: () => bridge.prepare() }, (node) => {
+      this.#watchWrites(node)
       bridge = new Bridge({
         node,
         settings: this.#settings,
@@ -74,9 +81,10 @@ export class VirtualSite {
         udp: this.#udp(process),
         files: this.#files(process),
         log: {
-          ...silentLog,
+          error: (text, fields = {}) => this.errors.push(`${text} ${JSON.stringify(fields)}`),
           warn: (text) => this.warnings.push(text),
           info: (text) => this.infos.push(text),
+          debug: (text) => this.onDebug?.(text),
         },
       })
     })
@@ -101,6 +109,16 @@ export class VirtualSite {
     this.server.kill(options)
   }
 
+  #watchWrites(node: Node): void {
+    for (const method of ['set', 'unset', 'standBy', 'useEntity'] as const) {
+      const write: (...args: any[]) => any = node[method].bind(node)
+      node[method] = (...args: unknown[]) => {
+        this.onEffect?.(`${method} ${JSON.stringify(args)}`)
+        return write(...args)
+      }
+    }
+  }
+
   #clock(process: { isAlive: boolean }): Clock {
     const { clock } = this.server.cluster
     return {
@@ -120,6 +138,7 @@ export class VirtualSite {
         return {
           close: () => this.#bound.delete(address.port),
           send: (text, to) => {
+            if (address.port === ports.node) this.onEffect?.(`send ${text}`)
             const receiver = this.#bound.get(to.port)
             if (!process.isAlive || receiver === undefined) return
             this.#deliveredMs =
@@ -135,7 +154,7 @@ export class VirtualSite {
   }
 
   #files(process: { isAlive: boolean }): Files {
-    const texts = this.#texts
+    const texts = this.disk
     const blocksOf = (length: number): number => Math.ceil(length / 4096)
     const write = (path: string, text: string, keptLength: number): void => {
       if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength)) {
@@ -145,10 +164,18 @@ export class VirtualSite {
     }
     return {
       read: async (path) => texts.get(path),
-      append: async (path, text) =>
-        write(path, (texts.get(path) ?? '') + text, texts.get(path)?.length ?? 0),
-      replace: async (path, text) => write(path, text, 0),
-      remove: async (path) => void texts.delete(path),
+      append: async (path, text) => {
+        this.onEffect?.(`append ${path} ${text}`)
+        write(path, (texts.get(path) ?? '') + text, texts.get(path)?.length ?? 0)
+      },
+      replace: async (path, text) => {
+        this.onEffect?.(`replace ${path} ${text}`)
+        write(path, text, 0)
+      },
+      remove: async (path) => {
+        this.onEffect?.(`remove ${path}`)
+        texts.delete(path)
+      },
     }
   }
 }
