@@ -7,26 +7,26 @@ import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
 import type { Node } from '../cluster/node.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import { matcher } from '../model/name.ts'
-import { Devices } from './devices.ts'
-import { Identity } from './identity.ts'
-import { Journal } from './journal.ts'
-import { Link, retryMs } from './link.ts'
-import { systemFiles, systemUdp, type Files, type Udp } from './machine.ts'
-import { Mailboxes } from './mailboxes.ts'
+import { Devices } from './state/devices.ts'
+import { Identity } from './link/identity.ts'
+import { Journal } from './storage/journal.ts'
+import { Link, retryMs } from './link/link.ts'
+import { systemFiles, systemUdp, type Files, type Udp } from './sip/udp.ts'
+import { Mailboxes } from './state/mailboxes.ts'
 import { Problems, type ProblemEvent } from './problems.ts'
-import { linkStates, type LinkState } from './report.ts'
-import { SavedStates } from './saved-states.ts'
+import { linkStates, type LinkState } from './reconciler/report.ts'
+import { SavedStates } from './storage/saved-states.ts'
 import { addressText, type AsteriskSettings } from './settings.ts'
-import { SipSocket } from './sip-socket.ts'
-import { headerOf, type SipHeaders, type SipRequest, type SipResponse } from './sip.ts'
+import { SipSocket } from './sip/socket.ts'
+import { headerOf, type SipHeaders, type SipRequest, type SipResponse } from './sip/message.ts'
 import {
   eventPackages,
   parseStateMessage,
   type EventPackage,
   type StateMessage,
-} from './state-message.ts'
-import { Switches } from './switches.ts'
-import { Watchdog } from './watchdog.ts'
+} from './link/state-message.ts'
+import { Switches } from './astdb/user-keys.ts'
+import { Watchdog } from './link/watchdog.ts'
 
 /**
  * A node that starts switches off no lamp in Asterisk until it has joined, within these times.

@@ -1,6 +1,6 @@
 /** What is wrong between a node and its Asterisk, as sentences with the remedy. */
 import type { Log } from '../cluster/environment.ts'
-import type { EventPackage } from './state-message.ts'
+import type { EventPackage } from './link/state-message.ts'
 
 /** An event package stands for the problem that Asterisk refuses it. */
 export type Problem =

@@ -1,7 +1,7 @@
 /** The commands that connect this server with its cluster, its Asterisk and systemd. */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { pjsipConf } from '../../asterisk/pjsip-conf.ts'
+import { pjsipConf } from '../../asterisk/link/pjsip-conf.ts'
 import { CommandError } from '../command-error.ts'
 import { newClusterKey } from '../configuration/cluster-key.ts'
 import { faultsError, readConfiguration, systemConfFile } from '../configuration/configuration.ts'

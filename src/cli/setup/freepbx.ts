@@ -3,8 +3,8 @@
  * and the settings of the node.
  */
 import type { AsteriskSettings } from '../../asterisk/settings.ts'
-import { switchDialplan } from '../../asterisk/switch-table.ts'
-import { pauseDevice, userDevice, usualDevices } from '../../asterisk/users.ts'
+import { switchDialplan } from '../../asterisk/astdb/dialplan.ts'
+import { pauseDevice, userDevice, usualDevices } from '../../asterisk/state/users.ts'
 import { parseHint } from '../../model/hint.ts'
 import { ownHeader } from './marks.ts'
 import { planPickup } from './pickup.ts'

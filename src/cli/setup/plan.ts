@@ -2,7 +2,7 @@
  * What the setup would change on this server, and what it cannot. Planning asks Asterisk and reads
  * its files, and changes nothing.
  */
-import { pjsipConf, wizardConf } from '../../asterisk/pjsip-conf.ts'
+import { pjsipConf, wizardConf } from '../../asterisk/link/pjsip-conf.ts'
 import { addressText, type AsteriskSettings } from '../../asterisk/settings.ts'
 import { planAddresses } from './addresses.ts'
 import { planAdmission } from './admission.ts'

@@ -2,7 +2,7 @@
  * An Asterisk for tests, which does what the real one was seen to do with
  * res_pjsip_publish_asterisk and the dialplan of the setup.
  */
-import { systemUdp, type Udp, type UdpSocket } from '../../../src/asterisk/machine.ts'
+import { systemUdp, type Udp, type UdpSocket } from '../../../src/asterisk/sip/udp.ts'
 import { systemClock, type Cancel, type Clock } from '../../../src/cluster/environment.ts'
 import { combineDeviceStates, type DeviceState } from '../../../src/model/device-state.ts'
 import { freePort } from '../machine.ts'

@@ -3,9 +3,9 @@
  * their disk.
  */
 import { Bridge } from '../../../src/asterisk/bridge.ts'
-import type { Files, Udp } from '../../../src/asterisk/machine.ts'
+import type { Files, Udp } from '../../../src/asterisk/sip/udp.ts'
 import type { Address, AsteriskSettings } from '../../../src/asterisk/settings.ts'
-import { followedKinds } from '../../../src/asterisk/switch-table.ts'
+import { followedKinds } from '../../../src/asterisk/astdb/dialplan.ts'
 import type { Clock } from '../../../src/cluster/environment.ts'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { VirtualServer } from '../../../src/testing/virtual-cluster.ts'

@@ -1,7 +1,7 @@
 import { createSocket } from 'node:dgram'
 import { rmSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { formatSip } from '../../../src/asterisk/sip.ts'
+import { formatSip } from '../../../src/asterisk/sip/message.ts'
 import { during, pass, until } from '../../support/wait.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { startServers } from '../../support/bridge/site.ts'

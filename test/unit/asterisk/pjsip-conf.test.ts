@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { pjsipConf } from '../../../src/asterisk/pjsip-conf.ts'
+import { pjsipConf } from '../../../src/asterisk/link/pjsip-conf.ts'
 
 const settings = {
   mode: 'bridge',

@@ -6,7 +6,7 @@ import {
   headerOf,
   parseSip,
   type SipRequest,
-} from '../../../src/asterisk/sip.ts'
+} from '../../../src/asterisk/sip/message.ts'
 
 /** From a real Asterisk 23, with its own spacing. */
 const publish = [

@@ -1,6 +1,6 @@
 /** What other servers learn of a user of FreePBX, beside the states of her phones. */
 import { expect, test } from 'vitest'
-import { followUsers } from '../../../src/asterisk/users.ts'
+import { followUsers } from '../../../src/asterisk/state/users.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { VirtualCluster } from '../../../src/testing.ts'

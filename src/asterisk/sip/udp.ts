@@ -5,7 +5,7 @@
 import { createSocket } from 'node:dgram'
 import { appendFile, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { isIPv6 } from 'node:net'
-import type { Address } from './settings.ts'
+import type { Address } from '../settings.ts'
 
 export interface Udp {
   /** Rejects if the address cannot be used. */

@@ -2,7 +2,7 @@
  * Switches whose lamp, key and cluster value disagree. Each is compared again at growing intervals,
  * and is a problem if it stays.
  */
-import type { Cancel, Clock } from '../cluster/environment.ts'
+import type { Cancel, Clock } from '../../cluster/environment.ts'
 
 /** FreePBX writes a key up to 20 ms after its lamp. */
 const pauseMs = { least: 25, most: 60_000 }

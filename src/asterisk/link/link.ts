@@ -8,11 +8,11 @@
  *     any state ── silence ──► absent         any state ── an error status ──► refused
  */
 import { randomInt } from 'node:crypto'
-import type { Cancel, Clock } from '../cluster/environment.ts'
-import type { EntityId } from '../model/entity-id.ts'
+import type { Cancel, Clock } from '../../cluster/environment.ts'
+import type { EntityId } from '../../model/entity-id.ts'
 import { Publication, Publisher, type PublicationOptions } from './publisher.ts'
-import type { LinkState, Report } from './report.ts'
-import type { SipResponse } from './sip.ts'
+import type { LinkState, Report } from '../reconciler/report.ts'
+import type { SipResponse } from '../sip/message.ts'
 import { markMessage, markOf, otherEntity, reportOf, type StateMessage } from './state-message.ts'
 
 /** Asterisk is asked again after a refusal, since the user may have loaded its configuration. */

@@ -1,5 +1,5 @@
 /** Names, each with a text, that survive a crash of the node. */
-import type { Files } from './machine.ts'
+import type { Files } from '../sip/udp.ts'
 
 /** The file is written anew when it has so many lines more than twice the number of names. */
 const spareLines = 10_000

@@ -1,25 +1,25 @@
 /**
  * Keeps the keys of Asterisk's database by which calls are routed equal on all servers: see the
- * table in `switch-table.ts`. The cluster has a night switch as its lamp, and the switch of a user
+ * table in `dialplan.ts`. The cluster has a night switch as its lamp, and the switch of a user
  * as a text under the name of its key. A report of a user's lamp makes the node read the key.
  *
  * Lamp and key change in either order, and each can change alone. So the node compares them until
  * they agree, and reads all keys in turn. The key decides, since calls follow it.
  */
-import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
-import type { Node } from '../cluster/node.ts'
-import type { DeviceState } from '../model/device-state.ts'
-import { ClusterChannel } from './cluster-channel.ts'
-import { newMessageId, sendToDialplan } from './dialplan-message.ts'
-import { Differences } from './differences.ts'
-import type { Journal } from './journal.ts'
-import { retryMs, type Link } from './link.ts'
-import { Mirror } from './mirror.ts'
-import type { Problems } from './problems.ts'
-import { judge, timeOf, type LinkState, type Report } from './report.ts'
-import type { AsteriskSettings } from './settings.ts'
-import type { SipSocket } from './sip-socket.ts'
-import { Survey } from './survey.ts'
+import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import { ClusterChannel } from '../reconciler/cluster-channel.ts'
+import { newMessageId, sendToDialplan } from './dialplan-client.ts'
+import { Differences } from './mismatches.ts'
+import type { Journal } from '../storage/journal.ts'
+import { retryMs, type Link } from '../link/link.ts'
+import { Mirror } from '../reconciler/ledger.ts'
+import type { Problems } from '../problems.ts'
+import { judge, timeOf, type LinkState, type Report } from '../reconciler/report.ts'
+import type { AsteriskSettings } from '../settings.ts'
+import type { SipSocket } from '../sip/socket.ts'
+import { Survey } from './poller.ts'
 import {
   followedKinds,
   isSwitchValue,
@@ -27,7 +27,7 @@ import {
   switches,
   type SwitchKind,
   type UserKind,
-} from './switch-table.ts'
+} from './dialplan.ts'
 
 /**
  * A new target of a forwarding leaves its lamp as it is, and newer Asterisks do not report that. So

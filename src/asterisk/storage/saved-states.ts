@@ -2,9 +2,9 @@
  * Keeps the device states of the local Asterisk across a planned restart of the node, because
  * Asterisk can take some seconds to report them again.
  */
-import type { Clock, Log } from '../cluster/environment.ts'
-import type { DeviceState } from '../model/device-state.ts'
-import type { Files } from './machine.ts'
+import type { Clock, Log } from '../../cluster/environment.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import type { Files } from '../sip/udp.ts'
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
 const savedMaxMs = 60_000

@@ -3,9 +3,9 @@
  * neither the phones of the user nor her queues. So her own node publishes `User:200` for phones
  * with other names, and `Pause:200` while she pauses in a queue.
  */
-import type { Log } from '../cluster/environment.ts'
-import type { Node } from '../cluster/node.ts'
-import { combineDeviceStates, type DeviceState } from '../model/device-state.ts'
+import type { Log } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
+import { combineDeviceStates, type DeviceState } from '../../model/device-state.ts'
 
 /** The phones that are named after a number. `99` and the number is the web phone. */
 export const usualDevices = (number: string): string[] => [

@@ -1,6 +1,6 @@
 /** The sections of pjsip.conf with which Asterisk and its node publish to each other. */
 import { isIP } from 'node:net'
-import { addressText, type AsteriskSettings } from './settings.ts'
+import { addressText, type AsteriskSettings } from '../settings.ts'
 
 /** Asterisk repeats its last publication after this time without a change. */
 const expirationS = 60

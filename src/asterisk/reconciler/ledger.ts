@@ -2,7 +2,7 @@
  * What a node knows of the values in its Asterisk, also over a restart of the node: reports are
  * judged against it.
  */
-import type { Journal } from './journal.ts'
+import type { Journal } from '../storage/journal.ts'
 import type { Known } from './report.ts'
 
 const nothing: Known = { told: [] }

@@ -1,12 +1,12 @@
 /** Detects whether the local Asterisk runs, and puts the node on standby while it does not. */
-import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
-import type { Node } from '../cluster/node.ts'
-import type { MemberView } from '../cluster/views.ts'
+import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { MemberView } from '../../cluster/views.ts'
 import type { Identity } from './identity.ts'
 import { retryMs, type Link } from './link.ts'
-import type { Problems } from './problems.ts'
-import { addressText, type AsteriskSettings } from './settings.ts'
-import type { SipSocket } from './sip-socket.ts'
+import type { Problems } from '../problems.ts'
+import { addressText, type AsteriskSettings } from '../settings.ts'
+import type { SipSocket } from '../sip/socket.ts'
 import { eventPackages, type EventPackage } from './state-message.ts'
 
 /** After this silence, Asterisk is probed. */

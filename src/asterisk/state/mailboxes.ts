@@ -2,16 +2,16 @@
  * Exchanges mailboxes between Asterisk and the cluster. Asterisk has one place for each mailbox,
  * which it shares with all servers, and the newest change of all servers belongs there.
  */
-import type { Clock, Log } from '../cluster/environment.ts'
-import type { Node } from '../cluster/node.ts'
-import type { MailboxCounts } from '../model/mailbox.ts'
-import { ClusterChannel } from './cluster-channel.ts'
-import type { Journal } from './journal.ts'
-import type { Exchange, Link } from './link.ts'
-import { Mirror } from './mirror.ts'
-import { judge, timeOf, type Known, type Report } from './report.ts'
-import type { AsteriskSettings } from './settings.ts'
-import { otherEntity } from './state-message.ts'
+import type { Clock, Log } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { MailboxCounts } from '../../model/mailbox.ts'
+import { ClusterChannel } from '../reconciler/cluster-channel.ts'
+import type { Journal } from '../storage/journal.ts'
+import type { Exchange, Link } from '../link/link.ts'
+import { Mirror } from '../reconciler/ledger.ts'
+import { judge, timeOf, type Known, type Report } from '../reconciler/report.ts'
+import type { AsteriskSettings } from '../settings.ts'
+import { otherEntity } from '../link/state-message.ts'
 
 /** `voicemail reload` reports all mailboxes within this time. */
 const reloadMs = 250

@@ -2,11 +2,11 @@
  * One channel of the node, as the bridge uses it. What the node does not publish or subscribe to is
  * empty here, and no error.
  */
-import type { Log } from '../cluster/environment.ts'
-import type { Node, SetOptions } from '../cluster/node.ts'
-import type { EntryView } from '../cluster/views.ts'
-import type { BuiltInValues, ChannelRole, ValueOf } from '../model/channel.ts'
-import { LampfieldError } from '../model/error.ts'
+import type { Log } from '../../cluster/environment.ts'
+import type { Node, SetOptions } from '../../cluster/node.ts'
+import type { EntryView } from '../../cluster/views.ts'
+import type { BuiltInValues, ChannelRole, ValueOf } from '../../model/channel.ts'
+import { LampfieldError } from '../../model/error.ts'
 
 export class ClusterChannel<Name extends keyof BuiltInValues> {
   readonly #node: Node

@@ -6,17 +6,17 @@
  * The node steers two kinds of own states: what a program has set on this node, and switches, whose
  * newest entry of all servers counts.
  */
-import { pause, type Clock, type Log } from '../cluster/environment.ts'
-import type { Node } from '../cluster/node.ts'
-import type { DeviceState } from '../model/device-state.ts'
-import type { EntityId } from '../model/entity-id.ts'
-import { ClusterChannel } from './cluster-channel.ts'
-import type { Journal } from './journal.ts'
-import type { Exchange, Link } from './link.ts'
-import { Mirror } from './mirror.ts'
-import { judge, timeOf, type Report } from './report.ts'
-import type { AsteriskSettings } from './settings.ts'
-import type { Switches } from './switches.ts'
+import { pause, type Clock, type Log } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import type { EntityId } from '../../model/entity-id.ts'
+import { ClusterChannel } from '../reconciler/cluster-channel.ts'
+import type { Journal } from '../storage/journal.ts'
+import type { Exchange, Link } from '../link/link.ts'
+import { Mirror } from '../reconciler/ledger.ts'
+import { judge, timeOf, type Report } from '../reconciler/report.ts'
+import type { AsteriskSettings } from '../settings.ts'
+import type { Switches } from '../astdb/user-keys.ts'
 
 /** For how long a stop withdraws states. */
 const withdrawMaxMs = 10_000

@@ -1,9 +1,9 @@
 /** The UDP socket over which the node exchanges SIP requests and responses with Asterisk. */
 import { randomUUID } from 'node:crypto'
-import { every, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
-import { LampfieldError } from '../model/error.ts'
-import type { Udp, UdpSocket } from './machine.ts'
-import { addressText, type Address } from './settings.ts'
+import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
+import { LampfieldError } from '../../model/error.ts'
+import type { Udp, UdpSocket } from './udp.ts'
+import { addressText, type Address } from '../settings.ts'
 import {
   formatResponse,
   formatSip,
@@ -12,7 +12,7 @@ import {
   type SipHeaders,
   type SipRequest,
   type SipResponse,
-} from './sip.ts'
+} from './message.ts'
 
 /**
  * The first pause before a request is repeated (timer T1 of RFC 3261), and all others: Asterisk

@@ -2,11 +2,11 @@
  * Reads the switches of many users with one message. Asterisk logs each step of a dialplan, so a
  * message for each key would fill its log.
  */
-import type { Cancel } from '../cluster/environment.ts'
-import { newMessageId, sendToDialplan } from './dialplan-message.ts'
-import type { AsteriskSettings } from './settings.ts'
-import type { SipSocket } from './sip-socket.ts'
-import { followedKinds, surveyedUsersMax, switches } from './switch-table.ts'
+import type { Cancel } from '../../cluster/environment.ts'
+import { newMessageId, sendToDialplan } from './dialplan-client.ts'
+import type { AsteriskSettings } from '../settings.ts'
+import type { SipSocket } from '../sip/socket.ts'
+import { followedKinds, surveyedUsersMax, switches } from './dialplan.ts'
 
 export interface SurveyOptions {
   readonly socket: SipSocket

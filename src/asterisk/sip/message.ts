@@ -1,7 +1,7 @@
 /** Reads and writes SIP messages (RFC 3261), as far as publications need them. */
 import { createHash, randomUUID } from 'node:crypto'
-import { invalid } from '../model/error.ts'
-import type { Credentials } from './settings.ts'
+import { invalid } from '../../model/error.ts'
+import type { Credentials } from '../settings.ts'
 
 /** Names are complete and in lower case. */
 export type SipHeaders = readonly (readonly [name: string, value: string])[]

@@ -4,9 +4,9 @@
  */
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
-import type { Cancel, Clock } from '../cluster/environment.ts'
-import { networkCards } from '../cluster/network/interfaces.ts'
-import type { Udp, UdpSocket } from './machine.ts'
+import type { Cancel, Clock } from '../../cluster/environment.ts'
+import { networkCards } from '../../cluster/network/interfaces.ts'
+import type { Udp, UdpSocket } from './udp.ts'
 
 /** A container that is replaced has another address within seconds. */
 const lookupMs = 2000

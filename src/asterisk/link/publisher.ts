@@ -1,10 +1,10 @@
 /** Sends states to Asterisk as SIP publications. */
 import { randomUUID } from 'node:crypto'
-import type { Cancel } from '../cluster/environment.ts'
-import type { SipSocket } from './sip-socket.ts'
+import type { Cancel } from '../../cluster/environment.ts'
+import type { SipSocket } from '../sip/socket.ts'
 import type { EventPackage, StateMessage } from './state-message.ts'
-import { authorize, headerOf, type SipHeaders, type SipResponse } from './sip.ts'
-import type { Credentials } from './settings.ts'
+import { authorize, headerOf, type SipHeaders, type SipResponse } from '../sip/message.ts'
+import type { Credentials } from '../settings.ts'
 
 /**
  * Up to so many waiting values are published one by one. Above, only the last value of each key is

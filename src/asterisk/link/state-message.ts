@@ -1,9 +1,9 @@
 /** The JSON bodies in which Asterisk publishes device states and mailboxes. */
-import { isDeviceState, type DeviceState } from '../model/device-state.ts'
-import { parseEntityId, type EntityId } from '../model/entity-id.ts'
-import { invalid } from '../model/error.ts'
-import { messagesMax } from '../model/mailbox.ts'
-import { nameFault } from '../model/name.ts'
+import { isDeviceState, type DeviceState } from '../../model/device-state.ts'
+import { parseEntityId, type EntityId } from '../../model/entity-id.ts'
+import { invalid } from '../../model/error.ts'
+import { messagesMax } from '../../model/mailbox.ts'
+import { nameFault } from '../../model/name.ts'
 
 /** The event packages of Asterisk's module res_pjsip_publish_asterisk. */
 export type EventPackage = 'asterisk-devicestate' | 'asterisk-mwi'

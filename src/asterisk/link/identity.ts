@@ -1,11 +1,11 @@
 /** Gives a node and its Asterisk the same entity ID, or reports that they have different ones. */
-import type { Log } from '../cluster/environment.ts'
-import { dockerAddresses } from '../cluster/network/identity.ts'
-import type { Node } from '../cluster/node.ts'
-import type { EntityId } from '../model/entity-id.ts'
-import type { Journal } from './journal.ts'
-import type { Problems } from './problems.ts'
-import type { LinkState } from './report.ts'
+import type { Log } from '../../cluster/environment.ts'
+import { dockerAddresses } from '../../cluster/network/identity.ts'
+import type { Node } from '../../cluster/node.ts'
+import type { EntityId } from '../../model/entity-id.ts'
+import type { Journal } from '../storage/journal.ts'
+import type { Problems } from '../problems.ts'
+import type { LinkState } from '../reconciler/report.ts'
 
 export interface IdentityOptions {
   readonly node: Node

@@ -3,9 +3,9 @@
  * the names that FreePBX gives them. The node reaches the database through the dialplan in this
  * file: a SIP message needs no further right on the server.
  */
-import { forwardings } from '../model/database.ts'
-import type { DeviceState } from '../model/device-state.ts'
-import { addressText, type AsteriskSettings } from './settings.ts'
+import { forwardings } from '../../model/database.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import { addressText, type AsteriskSettings } from '../settings.ts'
 
 export interface Switch {
   /** The key is this text and the number of the switch. */

@@ -1,9 +1,9 @@
 /** Runs an extension of the node's dialplan in Asterisk, by a SIP MESSAGE. */
 import { randomUUID } from 'node:crypto'
-import type { Cancel } from '../cluster/environment.ts'
-import { addressText, type AsteriskSettings } from './settings.ts'
-import type { SipSocket } from './sip-socket.ts'
-import { authorize, headerOf, type SipHeaders } from './sip.ts'
+import type { Cancel } from '../../cluster/environment.ts'
+import { addressText, type AsteriskSettings } from '../settings.ts'
+import type { SipSocket } from '../sip/socket.ts'
+import { authorize, headerOf, type SipHeaders } from '../sip/message.ts'
 
 export interface DialplanMessage {
   readonly extension: string
