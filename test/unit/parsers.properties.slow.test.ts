@@ -13,7 +13,7 @@ import { readConfiguration } from '../../src/cli/configuration/configuration.ts'
 import { Draft } from '../../src/cli/files/draft.ts'
 import { rowsOf } from '../../src/cli/import/formats.ts'
 import { lineOf, readInvitation } from '../../src/cli/join/invitation.ts'
-import { readAsteriskConf } from '../../src/cli/setup/asterisk-conf.ts'
+import { readAsteriskConf } from '../../src/cli/setup/inspect/asterisk-conf.ts'
 import { parseEntry } from '../../src/cluster/feed/entry.ts'
 import {
   GossipMessage,

@@ -8,12 +8,12 @@ import type { Check } from '../../control/schemas.ts'
 import { CommandError } from '../command-error.ts'
 import type { Call } from '../commands/command.ts'
 import { paint, type Output, type Terminal } from '../terminal.ts'
-import { firewallRemedy } from './freepbx.ts'
-import { NodeConf } from './node-conf.ts'
-import { makePlan, makeUndoPlan } from './plan.ts'
-import { asterisk, survey } from './running.ts'
-import type { Site } from './site.ts'
-import { becomesTrue, Transaction } from './transaction.ts'
+import { firewallRemedy } from './plan/freepbx.ts'
+import { NodeConf } from './inspect/node-conf.ts'
+import { makePlan, makeUndoPlan } from './plan/plan.ts'
+import { asterisk, survey } from './inspect/running-asterisk.ts'
+import type { Site } from './plan/config-editor.ts'
+import { becomesTrue, Transaction } from './apply/transaction.ts'
 
 /** A node finds the others within this time, or knows why it cannot reach them. */
 const othersMaxMs = 15_000

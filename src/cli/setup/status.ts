@@ -7,10 +7,10 @@ import type { ControlClient } from '../../control/client/client.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { CommandError } from '../command-error.ts'
 import type { Flags } from '../configuration/configuration.ts'
-import { followLogs } from './logs.ts'
-import { NodeConf } from './node-conf.ts'
-import { makePlan } from './plan.ts'
-import { survey } from './running.ts'
+import { followLogs } from './inspect/logs.ts'
+import { NodeConf } from './inspect/node-conf.ts'
+import { makePlan } from './plan/plan.ts'
+import { survey } from './inspect/running-asterisk.ts'
 
 /** The node already says so if Asterisk hangs. */
 const consoleMaxMs = 5000

@@ -2,7 +2,7 @@
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { expect, test } from 'vitest'
-import { readAsteriskConf } from '../../../src/cli/setup/asterisk-conf.ts'
+import { readAsteriskConf } from '../../../src/cli/setup/inspect/asterisk-conf.ts'
 import { Draft } from '../../../src/cli/files/draft.ts'
 import { makeDirectory } from '../../support/machine.ts'
 

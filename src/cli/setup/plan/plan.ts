@@ -2,20 +2,20 @@
  * What the setup would change on this server, and what it cannot. Planning asks Asterisk and reads
  * its files, and changes nothing.
  */
-import { pjsipConf, wizardConf } from '../../asterisk/link/pjsip-conf.ts'
-import { addressText, type AsteriskSettings } from '../../asterisk/settings.ts'
+import { pjsipConf, wizardConf } from '../../../asterisk/link/pjsip-conf.ts'
+import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import { planAddresses } from './addresses.ts'
 import { planAdmission } from './admission.ts'
-import { isTrue, variablesIn } from './asterisk-conf.ts'
+import { isTrue, variablesIn } from '../inspect/asterisk-conf.ts'
 import { planPassword, planPasswordRemoval, planSwitches } from './follow.ts'
 import { planFreepbx } from './freepbx.ts'
-import { ownHeader } from './marks.ts'
+import { ownHeader } from '../marks.ts'
 import { planModules } from './modules.ts'
-import { checkNextStart } from './next-start.ts'
-import type { NodeConf } from './node-conf.ts'
-import type { Survey } from './running.ts'
-import { Site } from './site.ts'
-import { isReadFromFile, requireFile, type ObjectType } from './sorcery.ts'
+import { checkNextStart } from '../check/next-start.ts'
+import type { NodeConf } from '../inspect/node-conf.ts'
+import type { Survey } from '../inspect/running-asterisk.ts'
+import { Site } from './config-editor.ts'
+import { isReadFromFile, requireFile, type ObjectType } from '../inspect/sorcery.ts'
 
 export interface Plan {
   /** Its draft has the files, and its obstacles say why the plan cannot be applied. */

@@ -2,14 +2,14 @@
  * What the setup adds on a server with FreePBX: the dialplan that makes keys work across servers,
  * and the settings of the node.
  */
-import type { AsteriskSettings } from '../../asterisk/settings.ts'
-import { switchDialplan } from '../../asterisk/astdb/dialplan.ts'
-import { pauseDevice, userDevice, usualDevices } from '../../asterisk/state/users.ts'
-import { parseHint } from '../../model/hint.ts'
-import { ownHeader } from './marks.ts'
+import type { AsteriskSettings } from '../../../asterisk/settings.ts'
+import { switchDialplan } from '../../../asterisk/astdb/dialplan.ts'
+import { pauseDevice, userDevice, usualDevices } from '../../../asterisk/state/users.ts'
+import { parseHint } from '../../../model/hint.ts'
+import { ownHeader } from '../marks.ts'
 import { planPickup } from './pickup.ts'
-import { asterisk, extensionsOf, featureOf, type Extension } from './running.ts'
-import type { Site } from './site.ts'
+import { asterisk, extensionsOf, featureOf, type Extension } from '../inspect/running-asterisk.ts'
+import type { Site } from './config-editor.ts'
 
 export const firewallRemedy =
   'the firewall of FreePBX lets trusted servers in. Add this server there, or that one here: Connectivity > Firewall > Networks, Trusted'

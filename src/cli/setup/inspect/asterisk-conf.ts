@@ -4,7 +4,7 @@
  * when a file is wrong.
  */
 import { join, resolve } from 'node:path'
-import type { Draft } from '../files/draft.ts'
+import type { Draft } from '../../files/draft.ts'
 
 export interface Place {
   readonly file: string

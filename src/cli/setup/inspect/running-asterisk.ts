@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process'
 import { lstatSync, statSync } from 'node:fs'
 import { stripVTControlCharacters } from 'node:util'
-import type { Address } from '../../asterisk/settings.ts'
-import { CommandError } from '../command-error.ts'
+import type { Address } from '../../../asterisk/settings.ts'
+import { CommandError } from '../../command-error.ts'
 
 /** A reload with thousands of phones ends within this time. */
 const answerMaxMs = 30_000

@@ -4,17 +4,17 @@
  */
 import { statSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { refusalOf } from '../files/disk.ts'
-import { Draft, inUtf8 } from '../files/draft.ts'
+import { refusalOf } from '../../files/disk.ts'
+import { Draft, inUtf8 } from '../../files/draft.ts'
 import {
   placeText,
   readAsteriskConf,
   type AsteriskConf,
   type Place,
   type Section,
-} from './asterisk-conf.ts'
-import { appended, madeLine, marked, switchedOff, unmarked } from './marks.ts'
-import type { Survey } from './running.ts'
+} from '../inspect/asterisk-conf.ts'
+import { appended, madeLine, marked, switchedOff, unmarked } from '../marks.ts'
+import type { Survey } from '../inspect/running-asterisk.ts'
 
 /** The files of the setup, by the file of Asterisk that must include each. */
 const parts = {

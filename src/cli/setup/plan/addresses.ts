@@ -4,11 +4,11 @@
  */
 import { createSocket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
-import { addressText, type Address, type AsteriskSettings } from '../../asterisk/settings.ts'
-import { placeText, sectionsOfType, variableOf, type Section } from './asterisk-conf.ts'
-import type { NodeConf } from './node-conf.ts'
-import type { Transport } from './running.ts'
-import type { Site } from './site.ts'
+import { addressText, type Address, type AsteriskSettings } from '../../../asterisk/settings.ts'
+import { placeText, sectionsOfType, variableOf, type Section } from '../inspect/asterisk-conf.ts'
+import type { NodeConf } from '../inspect/node-conf.ts'
+import type { Transport } from '../inspect/running-asterisk.ts'
+import type { Site } from './config-editor.ts'
 
 /**
  * Where the node listens, if the port is free. Asterisk knows the node by this host, which no trunk

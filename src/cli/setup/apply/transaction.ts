@@ -4,17 +4,17 @@
  */
 import { existsSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
-import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import { addressText } from '../../asterisk/settings.ts'
-import type { ControlClient } from '../../control/client/client.ts'
-import { LampfieldError } from '../../model/error.ts'
-import { CommandError } from '../command-error.ts'
-import { Draft } from '../files/draft.ts'
-import type { Output } from '../terminal.ts'
-import { followLogs } from './logs.ts'
-import type { Plan } from './plan.ts'
-import { asterisk, execute, isCut, shownName, survey } from './running.ts'
-import type { Site } from './site.ts'
+import type { BridgeStatus } from '../../../asterisk/bridge.ts'
+import { addressText } from '../../../asterisk/settings.ts'
+import type { ControlClient } from '../../../control/client/client.ts'
+import { LampfieldError } from '../../../model/error.ts'
+import { CommandError } from '../../command-error.ts'
+import { Draft } from '../../files/draft.ts'
+import type { Output } from '../../terminal.ts'
+import { followLogs } from '../inspect/logs.ts'
+import type { Plan } from '../plan/plan.ts'
+import { asterisk, execute, isCut, shownName, survey } from '../inspect/running-asterisk.ts'
+import type { Site } from '../plan/config-editor.ts'
 
 /** A restarted node and a reloaded Asterisk know each other within some seconds. */
 const connectMaxMs = 30_000

@@ -9,10 +9,10 @@ import {
   variablesIn,
   type AsteriskConf,
   type Section,
-} from './asterisk-conf.ts'
-import { shownName } from './running.ts'
-import type { Site } from './site.ts'
-import { isOnlyInFile, objectTypes } from './sorcery.ts'
+} from '../inspect/asterisk-conf.ts'
+import { shownName } from '../inspect/running-asterisk.ts'
+import type { Site } from '../plan/config-editor.ts'
+import { isOnlyInFile, objectTypes } from '../inspect/sorcery.ts'
 
 /** So many objects are named. */
 const namesMax = 5

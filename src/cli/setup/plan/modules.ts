@@ -1,7 +1,7 @@
 /** The modules that Asterisk needs to exchange states, now and after its next start. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import type { AsteriskSettings } from '../../asterisk/settings.ts'
+import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import {
   isTrue,
   placeText,
@@ -9,8 +9,8 @@ import {
   variablesIn,
   type Section,
   type Variable,
-} from './asterisk-conf.ts'
-import type { Site } from './site.ts'
+} from '../inspect/asterisk-conf.ts'
+import type { Site } from './config-editor.ts'
 
 /** Each stands after those that it needs. */
 const needed = [

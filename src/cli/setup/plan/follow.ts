@@ -5,11 +5,11 @@
 import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import type { AsteriskSettings } from '../../asterisk/settings.ts'
-import { followedKinds, switchDialplan } from '../../asterisk/astdb/dialplan.ts'
-import { ownHeader } from './marks.ts'
-import type { NodeConf } from './node-conf.ts'
-import type { Site } from './site.ts'
+import type { AsteriskSettings } from '../../../asterisk/settings.ts'
+import { followedKinds, switchDialplan } from '../../../asterisk/astdb/dialplan.ts'
+import { ownHeader } from '../marks.ts'
+import type { NodeConf } from '../inspect/node-conf.ts'
+import type { Site } from './config-editor.ts'
 
 const passwordFileOf = (node: NodeConf): string => join(dirname(node.file), 'asterisk.password')
 

@@ -1,17 +1,17 @@
 /** The lines of lampfield.conf that the setup writes. What the administrator has set stays. */
 import { dirname } from 'node:path'
-import type { AsteriskSettings } from '../../asterisk/settings.ts'
-import { readConf } from '../configuration/conf-file.ts'
+import type { AsteriskSettings } from '../../../asterisk/settings.ts'
+import { readConf } from '../../configuration/conf-file.ts'
 import {
   configurationFile,
   faultsError,
   readConfiguration,
   type Flags,
   type SettingView,
-} from '../configuration/configuration.ts'
-import { bridgeSettings, path } from '../configuration/settings.ts'
-import { Draft, inUtf8 } from '../files/draft.ts'
-import { appended, isMarked, madeLine, marked, unmarked } from './marks.ts'
+} from '../../configuration/configuration.ts'
+import { bridgeSettings, path } from '../../configuration/settings.ts'
+import { Draft, inUtf8 } from '../../files/draft.ts'
+import { appended, isMarked, madeLine, marked, unmarked } from '../marks.ts'
 
 const header = /^\s*\[asterisk\]/i
 

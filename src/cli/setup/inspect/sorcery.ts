@@ -2,7 +2,7 @@
  * Where Asterisk takes the objects of pjsip from: pjsip.conf, unless sorcery.conf names another
  * source, such as a database.
  */
-import type { Site } from './site.ts'
+import type { Site } from '../plan/config-editor.ts'
 
 /** The section of sorcery.conf for each type of object that the setup writes. */
 const sectionNames = {

@@ -3,9 +3,9 @@
  * for its endpoint.
  */
 import { isIPv4 } from 'node:net'
-import type { Address, AsteriskSettings } from '../../asterisk/settings.ts'
-import { placeText, sectionsOfType, variableOf, type Section } from './asterisk-conf.ts'
-import type { Site } from './site.ts'
+import type { Address, AsteriskSettings } from '../../../asterisk/settings.ts'
+import { placeText, sectionsOfType, variableOf, type Section } from '../inspect/asterisk-conf.ts'
+import type { Site } from './config-editor.ts'
 
 /** Plans that requests of the node pass, and count as those of its own endpoint. */
 export function planAdmission(site: Site, settings: AsteriskSettings): void {

@@ -2,8 +2,8 @@
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { variablesIn } from './asterisk-conf.ts'
-import { asterisk } from './running.ts'
-import type { Site } from './site.ts'
+import { asterisk } from './running-asterisk.ts'
+import type { Site } from '../plan/config-editor.ts'
 
 /** So much of the end of a log is searched, and so many lines are quoted. */
 const logMaxBytes = 1_000_000

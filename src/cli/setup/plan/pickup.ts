@@ -2,9 +2,9 @@
  * Pickup of a call that rings on another server with FreePBX. Only a trunk with the context
  * from-internal leads to such a server.
  */
-import { sectionsOfType, variableOf, variablesIn } from './asterisk-conf.ts'
-import { extensionsOf, featureOf, type Extension } from './running.ts'
-import type { Site } from './site.ts'
+import { sectionsOfType, variableOf, variablesIn } from '../inspect/asterisk-conf.ts'
+import { extensionsOf, featureOf, type Extension } from '../inspect/running-asterisk.ts'
+import type { Site } from './config-editor.ts'
 
 /**
  * A trunk has this time to answer. When it is over, the attempt ends on all servers that have
