@@ -28,6 +28,25 @@ const compared = Object.keys(require('./bench/package.json').devDependencies)
 const path = (names) => `^src/(${names.join('|')})/`
 const error = (name, from, to) => ({ name, severity: 'error', from, to })
 
+/** Each subfolder may import those before it, and the shared files. */
+const layerRules = (folder, subfolders, shared) => [
+  error(
+    'layer-is-known',
+    { path: `^${folder}/[^/]+/`, pathNot: `^${folder}/(${subfolders.join('|')})/` },
+    {},
+  ),
+  ...subfolders.map((layer, index) =>
+    error(
+      `imports-of-${layer}`,
+      { path: `^${folder}/${layer}/` },
+      {
+        path: `^${folder}/`,
+        pathNot: `^${folder}/(${[...subfolders.slice(0, index + 1), ...shared].join('|')})[/.]`,
+      },
+    ),
+  ),
+]
+
 /** @type {import('dependency-cruiser').IConfiguration} */
 module.exports = {
   forbidden: [
@@ -40,20 +59,11 @@ module.exports = {
         { path: '^src/', pathNot: path([room, ...below]) },
       ),
     ),
-    error(
-      'layer-is-known',
-      { path: '^src/cluster/[^/]+/', pathNot: `^src/cluster/(${layers.join('|')})/` },
-      {},
-    ),
-    ...layers.map((layer, index) =>
-      error(
-        `imports-of-${layer}`,
-        { path: `^src/cluster/${layer}/` },
-        {
-          path: '^src/cluster/',
-          pathNot: `^src/cluster/(${[...layers.slice(0, index + 1), ...ground].join('|')})[/.]`,
-        },
-      ),
+    ...layerRules('src/cluster', layers, ground),
+    ...layerRules(
+      'src/asterisk',
+      ['storage', 'sip', 'reconciler', 'link', 'astdb', 'state'],
+      ['problems', 'settings'],
     ),
     ...Object.entries(owners).map(([room, packages]) =>
       error(

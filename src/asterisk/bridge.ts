@@ -1,52 +1,40 @@
 /**
- * Connects a node with the local Asterisk: its own states become entries of this node, and it is
- * told the entries of all others.
+ * Connects a node with the local Asterisk. Three reconcilers (devices, mailboxes and AstDB) publish
+ * the changes of Asterisk to the cluster, and send it those of the other servers. See `README.md`.
  */
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
 import type { Node } from '../cluster/node.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import { matcher } from '../model/name.ts'
-import { Devices } from './state/devices.ts'
-import { Identity } from './link/identity.ts'
-import { Journal } from './storage/journal.ts'
-import { Link, retryMs } from './link/link.ts'
-import { systemFiles, systemUdp, type Files, type Udp } from './sip/udp.ts'
-import { Mailboxes } from './state/mailboxes.ts'
+import { AstDb } from './astdb/astdb.ts'
+import { DialplanClient } from './astdb/dialplan-client.ts'
+import { Connection } from './link/connection.ts'
+import type { Link, LinkState } from './link/link.ts'
+import { hasActivePartner } from './link/watchdog.ts'
 import { Problems, type ProblemEvent } from './problems.ts'
-import { linkStates, type LinkState } from './reconciler/report.ts'
-import { SavedStates } from './storage/saved-states.ts'
+import { Ledger } from './reconciler/ledger.ts'
+import type { Reconciler } from './reconciler/reconciler.ts'
 import { addressText, type AsteriskSettings } from './settings.ts'
-import { SipSocket } from './sip/socket.ts'
-import { headerOf, type SipHeaders, type SipRequest, type SipResponse } from './sip/message.ts'
-import {
-  eventPackages,
-  parseStateMessage,
-  type EventPackage,
-  type StateMessage,
-} from './link/state-message.ts'
-import { Switches } from './astdb/user-keys.ts'
-import { Watchdog } from './link/watchdog.ts'
+import { systemUdp, type Udp } from './sip/udp.ts'
+import { Devices } from './state/devices.ts'
+import { Mailboxes } from './state/mailboxes.ts'
+import { systemFiles, type Files } from './storage/files.ts'
+import { Store } from './storage/store.ts'
 
-/**
- * A node that starts switches off no lamp in Asterisk until it has joined, within these times.
- * Servers behind slow links need long.
- */
-const settleMs = { least: 5000, most: 2 * wanTimeoutRangeMs.max }
-/** A starting bridge polls this often whether its node has joined. */
-const joinPollMs = 500
+/** A starting bridge turns off no lamp until its node has joined. Across a WAN that takes long. */
+const joinWait = { minMs: 5000, maxMs: 2 * wanTimeoutRangeMs.max, pollMs: 500 }
+/** Failed writes to the disk are repeated at this interval. */
+const diskRetryMs = 5000
 
 export interface BridgeOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
-  /**
-   * Where the names of the states that Asterisk was told are kept. Further files begin with this
-   * path. Default: in memory.
-   */
+  /** The names of all files of the bridge begin with this path. Default: nothing is saved. */
   readonly journalFile?: string
-  /** Device patterns whose newest entry counts, as the node has them. */
+  /** The patterns of the devices with the reducer `latest`, as the node has them. */
   readonly latestDevices?: readonly string[]
-  /** The user chose the entity ID of the node. Default: the node takes that of its Asterisk. */
+  /** The user chose the entity ID of the node. Default: the node adopts that of its Asterisk. */
   readonly entityFixed?: boolean
   /** Called when a problem of `status()` begins or ends. */
   readonly onProblem?: (event: ProblemEvent) => void
@@ -61,11 +49,11 @@ export interface BridgeStatus {
   readonly mode: 'bridge' | 'observe'
   readonly asterisk: string
   readonly sipListen: string
-  /** Whether Asterisk answers. */
+  /** Whether Asterisk responds. */
   readonly connected: boolean
   /** Of devices and mailboxes, the state of the link that is behind. */
   readonly link: LinkState
-  /** Whether a device state that the node gave to Asterisk came back: states flow both ways. */
+  /** Whether a device state that the node sent to Asterisk came back: states flow both ways. */
   readonly roundTrip: boolean
   /**
    * Asterisk does not run here, but on another server with the same entity ID. This is no problem.
@@ -75,301 +63,155 @@ export interface BridgeStatus {
   readonly entity: EntityId | null
   /** Devices that Asterisk reports. */
   readonly devices: number
-  /** Device states of other servers that Asterisk was told. */
+  /** Device states of other servers that were sent to Asterisk. */
   readonly devicesTold: number
   /** Values that Asterisk has not accepted yet. */
   readonly waiting: number
-  /** What is wrong and what to do about it, as sentences. */
+  /** What is wrong and what to do about it. */
   readonly problems: readonly string[]
 }
 
-/** Connects the parts, and passes the requests of Asterisk to the link of their event package. */
 export class Bridge {
   readonly #options: BridgeOptions
   readonly #clock: Clock
-  readonly #socket: SipSocket
-  readonly #journals: Readonly<
-    Record<'told' | 'steered' | 'counted' | 'switched' | 'entities', Journal>
-  >
-  readonly #links: Readonly<Record<EventPackage, Link>>
+  readonly #problems: Problems
+  readonly #store: Store
+  readonly #connection: Connection
+  readonly #dialplan: DialplanClient
+  readonly #astDb: AstDb
   readonly #devices: Devices
   readonly #mailboxes: Mailboxes
-  readonly #switches: Switches
-  readonly #problems: Problems
-  readonly #identity: Identity
-  readonly #watchdog: Watchdog
-  readonly #saved: SavedStates
-  #timers: Cancel[] = []
+  #cancelDiskRetries: Cancel | undefined
+  #cancelJoinWait: Cancel | undefined
 
   constructor(options: BridgeOptions) {
-    const {
-      node,
-      settings,
-      clock = systemClock,
-      udp = systemUdp,
-      files = systemFiles,
-      log,
-      latestDevices = [],
-      entityFixed = false,
-      journalFile,
-    } = options
+    const { node, settings, log, onProblem, latestDevices = [], entityFixed = false } = options
+    const { clock = systemClock, udp = systemUdp, files = systemFiles } = options
     this.#options = options
     this.#clock = clock
 
-    const problems = new Problems(log, () => this.#watchdog.isStandby, options.onProblem)
+    const problems = new Problems({
+      log,
+      onProblem,
+      hasActivePartner: () => hasActivePartner(node),
+    })
+    const store = new Store({ path: options.journalFile, files, problems, clock, log })
+    const isLatest = matcher(...latestDevices)
+    const shared = { node, settings, isLatest, store, problems, clock, log }
     this.#problems = problems
+    this.#store = store
 
-    const socket = new SipSocket({
-      listen: settings.sipListen,
-      peer: settings.asterisk,
-      udp,
-      clock,
-      log,
-      heard: () => this.#watchdog.onDatagram(),
-      serve: (request) => this.#serve(request),
-    })
-    this.#socket = socket
+    this.#connection = new Connection({ ...shared, udp, isEntityFixed: entityFixed })
+    const { socket, identity, links } = this.#connection
+    this.#dialplan = new DialplanClient(socket, settings)
 
-    const pathOf = (ending: string): string | undefined =>
-      journalFile === undefined ? undefined : journalFile + ending
-    const journal = (ending: string): Journal =>
-      new Journal({
-        path: pathOf(ending),
-        files,
-        failed: (error) => problems.noteJournal(ending, error),
-      })
-    this.#journals = {
-      told: journal(''),
-      steered: journal('.steered'),
-      counted: journal('.counted'),
-      switched: journal('.switched'),
-      entities: journal('.entities'),
-    }
-    this.#saved = new SavedStates(pathOf('.own'), files, clock, log)
-
-    const identity = new Identity({
-      node,
-      isFixed: entityFixed,
-      journal: this.#journals.entities,
-      problems,
-      log,
-    })
-    this.#identity = identity
-
-    const link = (event: EventPackage): Link =>
-      new Link({
-        socket,
-        event,
-        uri: `sip:${settings.name}@${addressText(settings.asterisk)}`,
-        credentials: settings.credentials,
-        clock,
-        entity: () => identity.reported ?? node.entity,
-        refused: (response) => problems.set(event, response && this.#refusal(response)),
-      })
-    this.#links = {
-      'asterisk-devicestate': link('asterisk-devicestate'),
-      'asterisk-mwi': link('asterisk-mwi'),
-    }
-    this.#watchdog = new Watchdog({
-      node,
-      settings,
-      socket,
-      links: this.#links,
-      identity,
-      problems,
-      clock,
-      log,
-    })
-
-    const shared = {
-      node,
-      settings,
-      clock,
-      log,
-      isLatest: matcher(...latestDevices),
-      ...this.#journals,
-    }
-    this.#switches = new Switches({
+    this.#astDb = new AstDb({
       ...shared,
-      socket,
-      link: this.#links['asterisk-devicestate'],
-      problems,
+      link: links['asterisk-devicestate'],
+      dialplan: this.#dialplan,
+      ledger: new Ledger(store.astdb),
     })
     this.#devices = new Devices({
       ...shared,
-      link: this.#links['asterisk-devicestate'],
-      entity: () => this.#tellingEntity,
-      switches: this.#switches,
+      link: links['asterisk-devicestate'],
+      identity,
+      nightMode: this.#astDb.nightMode,
     })
-    this.#mailboxes = new Mailboxes({ ...shared, link: this.#links['asterisk-mwi'] })
+    this.#mailboxes = new Mailboxes({
+      ...shared,
+      link: links['asterisk-mwi'],
+      ledger: new Ledger(store.mailboxes),
+    })
   }
 
   /**
    * Publishes what Asterisk reported before a planned restart, and begins to listen. Call it in
-   * `prepare` of the node's start, so that others hear of the node and of its states at the same
-   * time.
+   * `prepare` of the node's start, so that others learn of the node and of its states together.
    */
   async prepare(): Promise<void> {
     this.#options.node.standBy(true)
-    await this.#identity.resume()
-    await Promise.all([
-      this.#devices.load(await this.#saved.take()),
-      this.#mailboxes.load(),
-      this.#switches.load(),
-    ])
-    await this.#socket.open()
+
+    await this.#store.load()
+    await this.#connection.identity.restore()
+    await this.#devices.restore()
+    this.#mailboxes.restore()
+    this.#astDb.restore()
+
+    await this.#connection.open((body) => this.#dialplan.onMessage(body))
   }
 
-  /**
-   * Asks Asterisk for its states, and begins to tell it those of other servers. Call it when the
-   * node runs.
-   */
+  /** Begins to exchange states with Asterisk. Call it when the node runs. */
   start(): void {
-    for (const part of this.#parts) part.start()
-    this.#problems.set('follow', this.#switches.obstacle)
-    this.#links['asterisk-devicestate'].start(this.#devices)
-    this.#links['asterisk-mwi'].start(this.#mailboxes)
-    this.#watchdog.start()
+    for (const reconciler of this.#reconcilers) reconciler.start()
+    this.#connection.start({
+      'asterisk-devicestate': [this.#astDb, this.#devices],
+      'asterisk-mwi': [this.#mailboxes],
+    })
 
-    const deadlineMs = this.#clock.now() + settleMs.most
-    const settle = (): void => {
-      const mustWait = !this.#options.node.hasJoined() && this.#clock.now() < deadlineMs
-      if (mustWait) this.#timers.push(this.#clock.after(joinPollMs, settle))
-      else for (const part of this.#parts) part.settle()
-    }
-    const retry = (): void => Object.values(this.#journals).forEach((journal) => journal.retry())
-    this.#timers = [every(this.#clock, retryMs, retry), this.#clock.after(settleMs.least, settle)]
+    this.#cancelDiskRetries = every(this.#clock, diskRetryMs, () => this.#store.retryFailedWrites())
+    this.#waitForJoin(joinWait.minMs, this.#clock.now() + joinWait.maxMs)
   }
 
   /**
-   * Withdraws from Asterisk what it was told, so that no lamp stays on. Before a planned restart,
-   * with `returns`, it leaves everything as it is: the next start withdraws what is not true any
-   * more.
+   * Withdraws from Asterisk what it was sent, so that no lamp stays on. Before a planned restart,
+   * with `returns`, it leaves everything as it is: the next start withdraws what is stale.
    */
   async stop({ returns = false }: { readonly returns?: boolean } = {}): Promise<void> {
     if (!returns) await this.#devices.withdrawAll()
 
-    this.#watchdog.stop()
-    for (const cancel of this.#timers.splice(0)) cancel()
-    for (const part of this.#parts) part.stop()
-    for (const link of this.#allLinks) link.stop()
-    this.#socket.close()
+    this.#cancelDiskRetries?.()
+    this.#cancelJoinWait?.()
+    for (const reconciler of this.#reconcilers) reconciler.stop()
+    this.#connection.close()
 
-    if (returns && this.#options.node.status === 'running') {
-      await this.#saved.save([...this.#devices.published])
-    }
-    await Promise.all(Object.values(this.#journals).map((journal) => journal.close()))
+    if (returns && this.#options.node.status === 'running') await this.#devices.saveForRestart()
+    await this.#store.close()
   }
 
   status(): BridgeStatus {
-    const { mode, sipListen } = this.#options.settings
-    const { isConnected, isStandby } = this.#watchdog
-    const isInState = (state: LinkState): boolean =>
-      this.#allLinks.some((link) => link.state === state)
+    const { node, settings } = this.#options
+    const { socket, identity, links, isConnected, state } = this.#connection
     return {
-      mode,
-      asterisk: this.#place,
-      sipListen: addressText(sipListen),
+      mode: settings.mode,
+      asterisk: addressText(socket.peer),
+      sipListen: addressText(settings.sipListen),
       connected: isConnected,
-      link: isConnected ? linkStates.find(isInState)! : 'absent',
-      roundTrip: this.#links['asterisk-devicestate'].hasRoundTrip,
-      standby: isStandby,
-      entity: this.#identity.reported ?? null,
+      link: state,
+      roundTrip: links['asterisk-devicestate'].hasRoundTrip,
+      standby: !isConnected && hasActivePartner(node),
+      entity: identity.reported ?? null,
       devices: isConnected ? this.#devices.count : 0,
-      devicesTold: this.#journals.told.size,
-      waiting: this.#sum(({ publisher }) => publisher.pending),
-      problems: this.#problems.sentences,
+      devicesTold: this.#store.sentStates.size,
+      waiting: this.#sumOverLinks(({ publisher }) => publisher.pendingCount),
+      problems: this.#problems.messages,
     }
   }
 
   /** Numbers for metrics, by name. */
   counts(): Readonly<Record<string, number>> {
+    const { dropped } = this.#connection.socket
     return {
-      asterisk_problems: this.#problems.sentences.length,
-      asterisk_received: this.#sum(({ received }) => received),
-      asterisk_published: this.#sum(({ publisher }) => publisher.published),
-      asterisk_malformed: this.#socket.malformed,
-      asterisk_refused: this.#socket.refused,
+      asterisk_problems: this.#problems.messages.length,
+      asterisk_received: this.#sumOverLinks(({ reportCount }) => reportCount),
+      asterisk_published: this.#sumOverLinks(({ publisher }) => publisher.deliveredCount),
+      asterisk_malformed: dropped.malformed,
+      asterisk_refused: dropped.foreign,
     }
   }
 
-  get #parts(): readonly [Devices, Mailboxes, Switches] {
-    return [this.#devices, this.#mailboxes, this.#switches]
+  get #reconcilers(): readonly Reconciler[] {
+    return [this.#devices, this.#mailboxes, this.#astDb]
   }
 
-  get #allLinks(): Link[] {
-    return Object.values(this.#links)
+  #waitForJoin(delayMs: number, deadline: number): void {
+    this.#cancelJoinWait = this.#clock.after(delayMs, () => {
+      const mustWait = !this.#options.node.hasJoined() && this.#clock.now() < deadline
+      if (mustWait) return this.#waitForJoin(joinWait.pollMs, deadline)
+      for (const reconciler of this.#reconcilers) reconciler.onJoined()
+    })
   }
 
-  #sum(count: (link: Link) => number): number {
-    return this.#allLinks.reduce((sum, link) => sum + count(link), 0)
-  }
-
-  /** The address of Asterisk. */
-  get #place(): string {
-    return addressText(this.#socket.peer)
-  }
-
-  get #tellingEntity(): EntityId | undefined {
-    return this.#identity.assumed(this.#links['asterisk-devicestate'].state)
-  }
-
-  /**
-   * Each request is answered with 200, because Asterisk discards a state that is refused. Each
-   * state is complete, so any tag is right.
-   */
-  #serve(request: SipRequest): { readonly status: number; readonly headers: SipHeaders } {
-    const { method } = request
-    if (method === 'MESSAGE') this.#switches.answered(request.body)
-    if (method !== 'PUBLISH') {
-      return {
-        status: /^(MESSAGE|OPTIONS)$/.test(method) ? 200 : 405,
-        headers: [['allow', 'PUBLISH, MESSAGE, OPTIONS']],
-      }
-    }
-
-    const lifetimeS = Number(headerOf(request, 'expires')) || 3600
-    this.#watchdog.onPublication(1000 * lifetimeS)
-
-    const event = eventPackages.find((name) => name === headerOf(request, 'event'))
-    if (event === undefined) {
-      return { status: 489, headers: [['allow-events', eventPackages.join(', ')]] }
-    }
-
-    const message = request.body === '' ? undefined : parseStateMessage(request.body)
-    const link = this.#links[event]
-    const isOwn = message !== undefined && this.#acceptSender(message)
-    if (headerOf(request, 'sip-if-match') === undefined) link.begin()
-    if (this.#problems.has('entity')) for (const each of this.#allLinks) each.suspend()
-    else if (isOwn) link.take(message)
-
-    return {
-      status: 200,
-      headers: [
-        ['sip-etag', 'lampfield'],
-        ['expires', headerOf(request, 'expires') ?? '3600'],
-      ],
-    }
-  }
-
-  /** Returns whether a report is from the Asterisk of this server. */
-  #acceptSender({ eid }: StateMessage): boolean {
-    const wasWaiting = this.#tellingEntity === undefined
-    const isOwn = this.#identity.accept(eid)
-    if (isOwn && wasWaiting) this.#devices.accepted()
-    return isOwn
-  }
-
-  #refusal({ status, reason }: SipResponse): string {
-    const { node, settings } = this.#options
-    const load = 'run "lampfield asterisk setup", which names the cause'
-    const remedy =
-      status === 489
-        ? 'load its module res_pjsip_publish_asterisk.so. If Asterisk refuses to load it, there is no entity ID: ' +
-          `set "entityid = ${node.entity}" in [options] of asterisk.conf, and restart Asterisk`
-        : status === 401 && settings.credentials !== undefined
-          ? `compare username and password in [asterisk] of lampfield.conf with its auth section, or ${load}`
-          : load
-    return `Asterisk at ${this.#place} refuses this node (${status} ${reason}): ${remedy}.`
+  #sumOverLinks(count: (link: Link) => number): number {
+    return Object.values(this.#connection.links).reduce((sum, link) => sum + count(link), 0)
   }
 }

@@ -1,100 +1,98 @@
-/** What is wrong between a node and its Asterisk, as sentences with the remedy. */
+/** What is wrong between a node and its Asterisk, as messages with a remedy. */
 import type { Log } from '../cluster/environment.ts'
-import type { EventPackage } from './link/state-message.ts'
 
-/** An event package stands for the problem that Asterisk refuses it. */
-export type Problem =
-  | 'silent'
-  | 'mute'
-  | 'entity'
+export type ProblemKind =
+  | 'no-response'
+  | 'no-reports'
+  | 'asterisk-devicestate-refused'
+  | 'asterisk-mwi-refused'
+  | 'entity-conflict'
   | 'journal'
-  | 'dialplan'
-  | 'difference'
-  | 'follow'
-  | EventPackage
+  | 'no-dialplan'
+  | 'astdb-mismatch'
+  | 'insecure-feature'
 
 export interface ProblemEvent {
   readonly phase: 'begun' | 'over'
   readonly sentence: string
 }
 
-/** Keeps the present problems, and logs each when it begins and when it ends. */
+export interface ProblemsOptions {
+  readonly log: Log
+  /** While Asterisk runs on the other server of a pair, `no-response` is not reported. */
+  readonly hasActivePartner: () => boolean
+  readonly onProblem?: ((event: ProblemEvent) => void) | undefined
+}
+
+/** Has the current problems, and logs each when it is raised and when it is cleared. */
 export class Problems {
-  readonly #present = new Map<Problem, string>()
-  /** The sentences whose beginning is in the log. */
+  readonly #options: ProblemsOptions
+  readonly #current = new Map<ProblemKind, string>()
+  /** The messages that were logged as warnings, and are not resolved yet. */
   readonly #logged = new Set<string>()
-  /** The problems whose beginning the listener has got, with the sentence of that time. */
-  readonly #announced = new Map<Problem, string>()
-  /** The file name endings of the journals that cannot be written. */
-  readonly #failingJournals = new Set<string>()
+  /** The problems that `onProblem` knows, each with its first message. */
+  readonly #announced = new Map<ProblemKind, string>()
 
-  constructor(
-    readonly log: Log,
-    /** On the standby server of a pair, a silent Asterisk is not reported. */
-    readonly isStandby: () => boolean,
-    readonly listener?: (event: ProblemEvent) => void,
-  ) {}
+  constructor(options: ProblemsOptions) {
+    this.#options = options
+  }
 
-  /** Each sentence is listed once, because both links usually have the same problem. */
-  get sentences(): string[] {
-    const reported = [...this.#present].filter(
-      ([problem]) => problem !== 'silent' || !this.isStandby(),
+  /** Each message is listed once, because both links usually have the same problem. */
+  get messages(): string[] {
+    const reported = [...this.#current].filter(
+      ([kind]) => kind !== 'no-response' || !this.#options.hasActivePartner(),
     )
-    return [...new Set(reported.map(([, sentence]) => sentence))]
+    return [...new Set(reported.map(([, message]) => message))]
   }
 
-  has(problem: Problem): boolean {
-    return this.#present.has(problem)
+  has(kind: ProblemKind): boolean {
+    return this.#current.has(kind)
   }
 
-  /** Without a sentence, the problem is over. */
-  set(problem: Problem, sentence: string | undefined): void {
-    const before = this.#present.get(problem)
-    if (sentence === before) return
+  raise(kind: ProblemKind, message: string): void {
+    const before = this.#current.get(kind)
+    if (message === before) return
 
-    if (sentence === undefined) this.#present.delete(problem)
-    else this.#present.set(problem, sentence)
-
-    const { sentences } = this
-    if (before !== undefined && !sentences.includes(before) && this.#logged.has(before)) {
-      this.#logged.delete(before)
-      this.log.info(`asterisk: This is over: ${before}`)
-    }
-    if (sentence !== undefined && sentences.includes(sentence) && !this.#logged.has(sentence)) {
-      this.#logged.add(sentence)
-      this.log.warn(`asterisk: ${sentence}`)
-    }
-    this.#announce(problem, sentence)
+    this.#current.set(kind, message)
+    if (before !== undefined) this.#logResolved(before)
+    this.#logRaised(message)
+    this.#announce(kind)
   }
 
-  /** The listener gets one beginning and one end, also if the sentence changes in between. */
-  #announce(problem: Problem, sentence: string | undefined): void {
-    const announced = this.#announced.get(problem)
-    const isReported = sentence !== undefined && this.#logged.has(sentence)
+  clear(kind: ProblemKind): void {
+    const before = this.#current.get(kind)
+    if (before === undefined) return
+
+    this.#current.delete(kind)
+    this.#logResolved(before)
+    this.#announce(kind)
+  }
+
+  #logRaised(message: string): void {
+    if (this.#logged.has(message) || !this.messages.includes(message)) return
+    this.#logged.add(message)
+    this.#options.log.warn(`asterisk: ${message}`)
+  }
+
+  #logResolved(message: string): void {
+    if (!this.#logged.has(message) || this.messages.includes(message)) return
+    this.#logged.delete(message)
+    this.#options.log.info(`asterisk: This is over: ${message}`)
+  }
+
+  /** `onProblem` gets one beginning and one end, even if the message changes in between. */
+  #announce(kind: ProblemKind): void {
+    const { onProblem } = this.#options
+    const message = this.#current.get(kind)
+    const announced = this.#announced.get(kind)
+    const isReported = message !== undefined && this.#logged.has(message)
 
     if (isReported && announced === undefined) {
-      this.#announced.set(problem, sentence)
-      this.listener?.({ phase: 'begun', sentence })
+      this.#announced.set(kind, message)
+      onProblem?.({ phase: 'begun', sentence: message })
     } else if (!isReported && announced !== undefined) {
-      this.#announced.delete(problem)
-      this.listener?.({ phase: 'over', sentence: announced })
-    }
-  }
-
-  /**
-   * All journals share a disk. So they have one problem, from the first failure until all are
-   * written again.
-   */
-  noteJournal(ending: string, error: Error | undefined): void {
-    if (error === undefined) this.#failingJournals.delete(ending)
-    else this.#failingJournals.add(ending)
-
-    if (this.#failingJournals.size === 0) this.set('journal', undefined)
-    else if (error !== undefined && !this.has('journal')) {
-      this.set(
-        'journal',
-        `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`,
-      )
+      this.#announced.delete(kind)
+      onProblem?.({ phase: 'over', sentence: announced })
     }
   }
 }

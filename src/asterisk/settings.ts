@@ -1,3 +1,6 @@
+/** The settings of the bridge. */
+import type { UserFeatureName } from '../model/user-features.ts'
+
 /** An IP address and a port. */
 export interface Address {
   readonly host: string
@@ -6,7 +9,7 @@ export interface Address {
 
 /** The `[asterisk]` section, read. */
 export interface AsteriskSettings {
-  /** `bridge` exchanges states with Asterisk. `observe` takes its states and tells it none. */
+  /** `bridge` exchanges states with Asterisk. `observe` receives its states and sends none. */
   readonly mode: 'bridge' | 'observe'
   /** Where this node receives SIP over UDP. */
   readonly sipListen: Address
@@ -17,18 +20,18 @@ export interface AsteriskSettings {
   /** Only for an endpoint to which the user added `auth`. */
   readonly credentials?: Credentials
   /**
-   * Which devices and mailboxes are taken from Asterisk (in), and which ones it is told (out).
+   * Which devices and mailboxes are accepted from Asterisk (in), and which are sent to it (out).
    * Default: all.
    */
   readonly devicesIn?: RegExp
   readonly devicesOut?: RegExp
   /**
-   * Devices that mean something else on each server. They are neither taken nor told, unless the
-   * newest entry of a device counts.
+   * Devices that mean something else on each server. They are not shared, unless they have the
+   * reducer `latest`.
    */
   readonly devicesLocal?: RegExp
-  /** The switches of users that are the same on all servers. Default: none. */
-  readonly follow?: readonly ('dnd' | 'forwarding')[]
+  /** The features of users that are the same on all servers. Default: none. */
+  readonly follow?: readonly UserFeatureName[]
   readonly mailboxesIn?: RegExp
   readonly mailboxesOut?: RegExp
   /**

@@ -4,9 +4,6 @@ import { nameFault } from './name.ts'
 /** With any characters, a text stays below the limit of a value as JSON. */
 export const textMaxLength = 1000
 
-/** The family in which FreePBX keeps the targets of forwardings. */
-export const forwardings = 'CF/'
-
 /**
  * States what is wrong with a key such as `desk/100`, or returns undefined. A family can have
  * slashes too: `AMPUSER/100/device`.

@@ -5,7 +5,8 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
-import { authorize, formatSip, parseSip } from '../../src/asterisk/sip/message.ts'
+import { authorize } from '../../src/asterisk/sip/digest.ts'
+import { formatSip, parseSip } from '../../src/asterisk/sip/message.ts'
 import { parseStateMessage } from '../../src/asterisk/link/state-message.ts'
 import { durationMs } from '../../src/cli/commands/duration.ts'
 import { clusterKeyText, readClusterKeys } from '../../src/cli/configuration/cluster-key.ts'
@@ -140,7 +141,11 @@ const parsers: Record<string, Parser> = {
   },
   'digest challenges': {
     parse: (input) =>
-      authorize(input.toString(), 1, 'PUBLISH', 'sip:a', { username: 'a', password: 'b' }),
+      authorize(input.toString(), {
+        method: 'PUBLISH',
+        uri: 'sip:a',
+        credentials: { username: 'a', password: 'b' },
+      }),
     samples: ['Digest realm="asterisk",nonce="1/2",opaque="3",algorithm=MD5,qop="auth"'],
   },
   "Asterisk's publications": ofString(

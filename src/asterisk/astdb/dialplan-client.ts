@@ -1,52 +1,78 @@
-/** Runs an extension of the node's dialplan in Asterisk, by a SIP MESSAGE. */
+/**
+ * Runs an extension of the node's dialplan by a SIP MESSAGE (RFC 3428). The response says only
+ * whether the extension exists. Its result is a reply: a MESSAGE from Asterisk.
+ */
 import { randomUUID } from 'node:crypto'
 import type { Cancel } from '../../cluster/environment.ts'
 import { addressText, type AsteriskSettings } from '../settings.ts'
+import { authorize } from '../sip/digest.ts'
+import { challengeOf, isSuccess, type SipHeaders, type SipRequest } from '../sip/message.ts'
 import type { SipSocket } from '../sip/socket.ts'
-import { authorize, headerOf, type SipHeaders } from '../sip/message.ts'
 
-export interface DialplanMessage {
+export interface DialplanCall {
   readonly extension: string
-  readonly body: string
+  /** They are joined with slashes. */
+  readonly args: readonly string[]
+  /** Asterisk has accepted or refused the call. */
+  readonly onResponse: (isAccepted: boolean) => void
+  /** Given if the extension replies. It then gets a request ID before its arguments. */
+  readonly onReply?: (result: string) => void
 }
 
-/**
- * The dialplan repeats this ID in its answer. Only Asterisk learns it, so no other program can
- * answer.
- */
-export const newMessageId = (): string => randomUUID().replaceAll('-', '')
+export class DialplanClient {
+  /** By request ID. Only Asterisk learns that ID, so no other program can reply. */
+  readonly #awaitingReply = new Map<string, (result: string) => void>()
 
-/**
- * `done` learns whether Asterisk has accepted the message. An answer of the dialplan is a message
- * of its own.
- */
-export function sendToDialplan(
-  { socket, settings }: { readonly socket: SipSocket; readonly settings: AsteriskSettings },
-  { extension, body }: DialplanMessage,
-  done: (isAccepted: boolean) => void,
-): Cancel {
-  const { credentials } = settings
-  const uri = `sip:${extension}@${addressText(settings.asterisk)}`
+  constructor(
+    readonly socket: SipSocket,
+    readonly settings: AsteriskSettings,
+  ) {}
 
-  const send = (authorization?: string): Cancel => {
+  /** The caller must cancel the call when it is done with it. */
+  call({ extension, args, onResponse, onReply }: DialplanCall): Cancel {
+    if (onReply === undefined) return this.#send(extension, args.join('/'), onResponse)
+
+    const id = randomUUID().replaceAll('-', '')
+    this.#awaitingReply.set(id, onReply)
+    const cancelRequest = this.#send(extension, [id, ...args].join('/'), onResponse)
+    return () => {
+      cancelRequest()
+      this.#awaitingReply.delete(id)
+    }
+  }
+
+  /** Asterisk has sent a MESSAGE. */
+  onMessage(body: string): void {
+    const [, id = '', result = ''] = /^(\w+)\/(.*)$/s.exec(body) ?? []
+    this.#awaitingReply.get(id)?.(result.trim())
+  }
+
+  #send(extension: string, body: string, onResponse: (isAccepted: boolean) => void): Cancel {
+    const { asterisk, credentials } = this.settings
+    const uri = `sip:${extension}@${addressText(asterisk)}`
+
+    let cancel = this.socket.request(this.#request(uri, body), (response) => {
+      const challenge = challengeOf(response)
+      const authorization =
+        challenge && credentials && authorize(challenge, { method: 'MESSAGE', uri, credentials })
+      if (!authorization) return onResponse(isSuccess(response))
+
+      const authorized = this.#request(uri, body, [['authorization', authorization]])
+      cancel = this.socket.request(authorized, (second) => onResponse(isSuccess(second)))
+    })
+    return () => cancel()
+  }
+
+  #request(uri: string, body: string, extraHeaders: SipHeaders = []): SipRequest {
+    const { name, sipListen } = this.settings
     const headers: SipHeaders = [
-      ['from', `<sip:${settings.name}@${addressText(settings.sipListen)}>;tag=${randomUUID()}`],
+      ['from', `<sip:${name}@${addressText(sipListen)}>;tag=${randomUUID()}`],
       ['to', `<${uri}>`],
       ['call-id', randomUUID()],
       ['cseq', '1 MESSAGE'],
       ['content-type', 'text/plain'],
-      ...(authorization === undefined ? [] : [['authorization', authorization] as const]),
+      ...extraHeaders,
     ]
-    return socket.request('MESSAGE', uri, headers, body, (response) => {
-      const isFirstChallenge = response.status === 401 && authorization === undefined
-      const challenge = isFirstChallenge ? headerOf(response, 'www-authenticate') : undefined
-      const answer =
-        challenge && credentials && authorize(challenge, 1, 'MESSAGE', uri, credentials)
-      if (answer) cancel = send(answer)
-      else done(response.status < 300)
-    })
+    return { method: 'MESSAGE', uri, headers, body }
   }
-
-  let cancel = send()
-  return () => cancel()
 }

@@ -1,66 +1,69 @@
 /**
- * Switches whose lamp, key and cluster value disagree. Each is compared again at growing intervals,
- * and is a problem if it stays.
+ * AstDB keys that disagree with their lamp or with the cluster. Each is checked again with
+ * exponential back-off, and becomes a problem if it persists.
  */
 import type { Cancel, Clock } from '../../cluster/environment.ts'
+import type { Problems } from '../problems.ts'
 
 /** FreePBX writes a key up to 20 ms after its lamp. */
-const pauseMs = { least: 25, most: 60_000 }
-const problemMs = 10_000
+const recheckMs = { min: 25, max: 60_000 }
+const problemAfterMs = 10_000
 
-interface Difference {
-  readonly sinceMs: number
-  /** Undefined while it is too young, or if it does no harm. */
+interface Mismatch {
+  readonly since: number
+  /** Undefined while the mismatch is young, or if it is harmless. */
   readonly problem: string | undefined
-  readonly cancel: Cancel
+  readonly cancelRecheck: Cancel
 }
 
-export class Differences {
-  readonly #clock: Clock
-  readonly #setProblem: (sentence: string | undefined) => void
-  readonly #open = new Map<string, Difference>()
+export class Mismatches {
+  readonly #open = new Map<string, Mismatch>()
 
-  /** `setProblem` gets the sentence of the oldest difference that stays. */
-  constructor(clock: Clock, setProblem: (sentence: string | undefined) => void) {
-    this.#clock = clock
-    this.#setProblem = setProblem
-  }
+  constructor(
+    readonly problems: Problems,
+    readonly clock: Clock,
+  ) {}
 
-  /** For how long a key has differed. */
   ageMs(key: string): number {
-    const now = this.#clock.now()
-    return now - (this.#open.get(key)?.sinceMs ?? now)
+    const now = this.clock.now()
+    return now - (this.#open.get(key)?.since ?? now)
   }
 
-  /** A comparison has found a difference. `compare` makes the next one. */
-  note(key: string, sentence: string | undefined, compare: () => void): void {
+  /** A check has found a mismatch. Without a message, it is harmless. */
+  record(key: string, message: string | undefined, recheck: () => void): void {
     const ageMs = this.ageMs(key)
-    this.#open.get(key)?.cancel()
-    // One comparison falls on the moment at which the difference becomes a problem.
-    const longestMs = ageMs < problemMs ? problemMs - ageMs : pauseMs.most
-    const cancel = this.#clock.after(Math.max(Math.min(ageMs, longestMs), pauseMs.least), compare)
+    const isPersistent = ageMs >= problemAfterMs
+    // One check falls on the moment at which the mismatch becomes a problem.
+    const maxMs = isPersistent ? recheckMs.max : problemAfterMs - ageMs
+    const delayMs = Math.max(Math.min(ageMs, maxMs), recheckMs.min)
+
+    this.#open.get(key)?.cancelRecheck()
     this.#open.set(key, {
-      sinceMs: this.#clock.now() - ageMs,
-      problem: ageMs >= problemMs ? sentence : undefined,
-      cancel,
+      since: this.clock.now() - ageMs,
+      problem: isPersistent ? message : undefined,
+      cancelRecheck: this.clock.after(delayMs, recheck),
     })
-    if (ageMs >= problemMs) this.#report()
+    if (isPersistent) this.#reportOldest()
   }
 
-  end(key: string): void {
-    const difference = this.#open.get(key)
-    difference?.cancel()
+  clear(key: string): void {
+    const mismatch = this.#open.get(key)
+    if (mismatch === undefined) return
+
+    mismatch.cancelRecheck()
     this.#open.delete(key)
-    if (difference?.problem !== undefined) this.#report()
+    if (mismatch.problem !== undefined) this.#reportOldest()
   }
 
-  endAll(): void {
-    for (const { cancel } of this.#open.values()) cancel()
+  clearAll(): void {
+    for (const { cancelRecheck } of this.#open.values()) cancelRecheck()
     this.#open.clear()
-    this.#report()
+    this.#reportOldest()
   }
 
-  #report(): void {
-    this.#setProblem([...this.#open.values()].find(({ problem }) => problem !== undefined)?.problem)
+  #reportOldest(): void {
+    const [oldest] = [...this.#open.values()].flatMap(({ problem }) => problem ?? [])
+    if (oldest === undefined) this.problems.clear('astdb-mismatch')
+    else this.problems.raise('astdb-mismatch', oldest)
   }
 }

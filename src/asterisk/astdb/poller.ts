@@ -1,75 +1,73 @@
 /**
- * Reads the switches of many users with one message. Asterisk logs each step of a dialplan, so a
- * message for each key would fill its log.
+ * Finds keys that have changed without their lamp. It reads many users with one message, because
+ * Asterisk logs each step of a dialplan.
  */
 import type { Cancel } from '../../cluster/environment.ts'
-import { newMessageId, sendToDialplan } from './dialplan-client.ts'
-import type { AsteriskSettings } from '../settings.ts'
-import type { SipSocket } from '../sip/socket.ts'
-import { followedKinds, surveyedUsersMax, switches } from './dialplan.ts'
+import { featureKey } from '../../model/user-features.ts'
+import type { DialplanClient } from './dialplan-client.ts'
+import { polledUsersMax } from './dialplan.ts'
+import { dialplanFeatures } from './keys.ts'
 
-export interface SurveyOptions {
-  readonly socket: SipSocket
-  readonly settings: AsteriskSettings
-  /**
-   * Gets each key of the users. The value is undefined if Asterisk did not tell it, as with the
-   * dialplan of release 0.5.
-   */
-  readonly onKey: (key: string, value: string | undefined) => void
-}
+/** Each poll reads this many of the keys that are read in rotation. */
+const rotationKeys = 20
 
-interface OpenRead {
-  /** In the order of the answer. */
+/** The value is undefined if the dialplan has not replied, as that of release 0.5 does not. */
+type OnValue = (key: string, value: string | undefined) => void
+
+interface Batch {
+  /** In the order of the reply. */
   readonly keys: readonly string[]
+  readonly onValue: OnValue
   readonly cancel: Cancel
 }
 
-export class Survey {
-  readonly #options: SurveyOptions
-  readonly #open = new Map<string, OpenRead>()
+export class Poller {
+  readonly #pending = new Set<Batch>()
+  #rotationIndex = 0
 
-  constructor(options: SurveyOptions) {
-    this.#options = options
+  constructor(readonly dialplan: DialplanClient) {}
+
+  /** Advances the rotation over these keys, and returns those whose turn it is. */
+  rotate(keys: readonly string[]): Set<string> {
+    const start = this.#rotationIndex < keys.length ? this.#rotationIndex : 0
+    this.#rotationIndex = start + rotationKeys
+    return new Set(keys.slice(start, this.#rotationIndex))
   }
 
-  /** Asks for the switches of these users. Earlier reads that have no answer yet are given up. */
-  read(numbers: readonly string[]): void {
-    for (const id of this.#open.keys()) this.#finish(id, [])
+  /** Reads all keys of these users. Earlier reads without a reply are given up. */
+  read(users: readonly string[], onValue: OnValue): void {
+    for (const batch of this.#pending) this.#finish(batch, [])
 
-    for (let from = 0; from < numbers.length; from += surveyedUsersMax) {
-      this.#send(numbers.slice(from, from + surveyedUsersMax))
+    for (let start = 0; start < users.length; start += polledUsersMax) {
+      this.#readBatch(users.slice(start, start + polledUsersMax), onValue)
     }
   }
 
-  /** The dialplan sent a message. */
-  answered(body: string): void {
-    const [id = '', ...values] = body.trim().split('/')
-    this.#finish(id, values)
-  }
-
   stop(): void {
-    for (const { cancel } of this.#open.values()) cancel()
-    this.#open.clear()
+    for (const { cancel } of this.#pending) cancel()
+    this.#pending.clear()
   }
 
-  #send(numbers: readonly string[]): void {
-    const id = newMessageId()
-    const kinds = followedKinds(this.#options.settings)
-    const keys = numbers.flatMap((number) => kinds.map((kind) => switches[kind].key + number))
-    const message = { extension: 'read', body: [id, ...numbers].join('/') }
-
-    const cancel = sendToDialplan(this.#options, message, (isAccepted) => {
-      if (!isAccepted) this.#finish(id, [])
-    })
-    this.#open.set(id, { keys, cancel })
+  #readBatch(users: readonly string[], onValue: OnValue): void {
+    const features = dialplanFeatures(this.dialplan.settings)
+    const batch: Batch = {
+      keys: users.flatMap((user) => features.map((feature) => featureKey(feature, user))),
+      onValue,
+      cancel: this.dialplan.call({
+        extension: 'read',
+        args: users,
+        onResponse: (isAccepted) => {
+          if (!isAccepted) this.#finish(batch, [])
+        },
+        onReply: (result) => this.#finish(batch, result.split('/')),
+      }),
+    }
+    this.#pending.add(batch)
   }
 
-  #finish(id: string, values: readonly string[]): void {
-    const read = this.#open.get(id)
-    if (read === undefined) return
-    read.cancel()
-    this.#open.delete(id)
-
-    for (const [index, key] of read.keys.entries()) this.#options.onKey(key, values[index])
+  #finish(batch: Batch, values: readonly string[]): void {
+    batch.cancel()
+    this.#pending.delete(batch)
+    for (const [index, key] of batch.keys.entries()) batch.onValue(key, values[index])
   }
 }

@@ -1,468 +1,303 @@
 /**
- * Keeps the keys of Asterisk's database by which calls are routed equal on all servers: see the
- * table in `dialplan.ts`. The cluster has a night switch as its lamp, and the switch of a user
- * as a text under the name of its key. A report of a user's lamp makes the node read the key.
+ * Reconciles the AstDB keys of user features with the channel `shared_db`. Asterisk does not report
+ * keys, so the node checks one when its lamp, a poll or the cluster suggests a difference. A check
+ * is a compare-and-set that returns the value, and so never overwrites a change unseen.
  *
- * Lamp and key change in either order, and each can change alone. So the node compares them until
- * they agree, and reads all keys in turn. The key decides, since calls follow it.
+ * Lamp and key change in either order, and each can change alone. The key wins, since calls follow
+ * it.
  */
-import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
-import type { Node } from '../../cluster/node.ts'
-import type { DeviceState } from '../../model/device-state.ts'
-import { ClusterChannel } from '../reconciler/cluster-channel.ts'
-import { newMessageId, sendToDialplan } from './dialplan-client.ts'
-import { Differences } from './mismatches.ts'
-import type { Journal } from '../storage/journal.ts'
-import { retryMs, type Link } from '../link/link.ts'
-import { Mirror } from '../reconciler/ledger.ts'
+import type { Clock, Log } from '../../cluster/environment.ts'
+import { isCallTarget, type UserFeature } from '../../model/user-features.ts'
+import type { Link } from '../link/link.ts'
 import type { Problems } from '../problems.ts'
-import { judge, timeOf, type LinkState, type Report } from '../reconciler/report.ts'
+import { actionOf, seedTime } from '../reconciler/action.ts'
+import type { ClusterChannel } from '../reconciler/cluster-channel.ts'
+import type { Ledger } from '../reconciler/ledger.ts'
+import { logReport, timeOfChange, verdictOf, type Report } from '../reconciler/report.ts'
 import type { AsteriskSettings } from '../settings.ts'
-import type { SipSocket } from '../sip/socket.ts'
-import { Survey } from './poller.ts'
-import {
-  followedKinds,
-  isSwitchValue,
-  numberIn,
-  switches,
-  type SwitchKind,
-  type UserKind,
-} from './dialplan.ts'
+import type { DialplanClient } from './dialplan-client.ts'
+import { isSafeValue, off, parseUserKey, type UserKey } from './keys.ts'
+import type { Mismatches } from './mismatches.ts'
+import type { Poller } from './poller.ts'
+import type { Attempt, RequestQueue } from './request-queue.ts'
+
+/** A lamp that has differed from its key for this time is not half of a change, and is corrected. */
+const correctLampAfterMs = 5000
+
+/** Asterisk saves AstDB once a second. After this time, a crash cannot revert a key. */
+const savedAfterMs = 5000
 
 /**
- * A new target of a forwarding leaves its lamp as it is, and newer Asterisks do not report that. So
- * targets are read this often.
+ * Why a key is checked, which decides the time of a change that the check finds.
+ *
+ * - `lamp`: the lamp has announced a change, which happens now.
+ * - `poll`: the change has happened since the previous read.
+ * - `cluster`: the change has happened since the key last agreed with the cluster.
  */
-const rereadMs = 10_000
-/** So many of the other keys are read each time. */
-const sweepKeys = 20
+type Trigger = 'lamp' | 'poll' | 'cluster'
 
-/**
- * A lamp that has differed from its key for this time is no longer the first half of a change, and
- * is corrected.
- */
-const correctMs = 5000
-
-/**
- * Asterisk saves its database once a second. A crash takes it back to an earlier value, at most by
- * this time.
- */
-const savedMs = 5000
-
-export interface SwitchesOptions {
-  readonly node: Node
-  readonly socket: SipSocket
-  /** That of the devices. */
-  readonly link: Link
+export interface UserKeysOptions {
+  readonly features: readonly UserFeature[]
   readonly settings: AsteriskSettings
+  /** Whether a device has the reducer `latest`. */
+  readonly isLatest: (device: string) => boolean
+  readonly cluster: ClusterChannel<'shared_db'>
+  readonly ledger: Ledger
+  readonly link: Link
+  readonly dialplan: DialplanClient
+  readonly queue: RequestQueue
+  readonly poller: Poller
+  readonly mismatches: Mismatches
+  readonly problems: Problems
   readonly clock: Clock
   readonly log: Log
-  /** Keeps what Asterisk's database has. */
-  readonly switched: Journal
-  /** Whether the newest entry of a device counts in the cluster. */
-  readonly isLatest: (device: string) => boolean
-  readonly problems: Problems
 }
 
-/** A key that must be compared with the database. */
-interface Task {
-  readonly kind: SwitchKind
-  readonly number: string
-  /** `in step` if the lamp has announced a change. Any other change is discovered late. */
-  readonly link: LinkState
-  /** A survey has found the difference, and no change in the cluster competes with it. */
-  readonly isSurveyed?: boolean
-}
-
-/**
- * The message that is on its way. There is one at a time, because the dialplan can run them in
- * another order than they were sent.
- */
-interface Question {
-  readonly id: string
-  readonly key: string
-  readonly task: Task
-  readonly writes: boolean
-  readonly cancel: Cancel[]
-}
-
-export class Switches {
-  readonly #options: SwitchesOptions
-  readonly #cluster: ClusterChannel<'shared_db'>
-  readonly #mirror: Mirror
-  readonly #kinds: readonly UserKind[]
-  /** Whether the own lamp of a user's key is on. */
+export class UserKeys {
+  readonly #options: UserKeysOptions
+  /** Whether the lamp of each key is on. A filter in pjsip.conf can hide a lamp. */
   readonly #lamps = new Map<string, boolean>()
+  /** The trigger of each queued check. Default: `cluster`. */
+  readonly #triggers = new Map<string, Trigger>()
   /** The wall time at which each key was last read. */
   readonly #readAtMs = new Map<string, number>()
-  readonly #differences: Differences
-  readonly #survey: Survey
-  readonly #tasks = new Map<string, Task>()
-  /** The modes of the night switches that all servers share. */
-  readonly #modes = new Map<string, string>()
-  readonly #listening = new AbortController()
-  readonly #warned = new Set<string>()
-  #question: Question | undefined
-  #isSettled = false
-  /** Where the next sweep begins. */
-  #swept = 0
 
-  constructor(options: SwitchesOptions) {
-    const { node, log, settings, switched } = options
+  constructor(options: UserKeysOptions) {
     this.#options = options
-    this.#cluster = new ClusterChannel(node, 'shared_db', log)
-    this.#mirror = new Mirror(switched)
-    this.#differences = new Differences(options.clock, (sentence) =>
-      options.problems.set('difference', sentence),
-    )
-    this.#survey = new Survey({ ...options, onKey: (key, value) => this.#surveyed(key, value) })
-    // Every member of the cluster can write a target, and without a key everyone on the network can
-    // be a member.
-    this.#kinds = followedKinds(settings).filter((kind) => kind !== 'forwarding' || node.keyed)
   }
 
-  /** Why forwardings are not shared, although the settings ask for it. */
-  get obstacle(): string | undefined {
-    const { node, settings } = this.#options
-    if (settings.follow?.includes('forwarding') !== true || this.#kinds.includes('forwarding')) {
-      return undefined
-    }
-    const need = node.keyed
-      ? 'credentials for Asterisk: run'
-      : 'a cluster key: make one with "lampfield invite", and then run'
-    return `Forwardings are not shared. They send calls to any number, so they need ${need} "lampfield asterisk setup".`
-  }
+  // What triggers a check
 
-  async load(): Promise<void> {
-    await this.#mirror.load()
-  }
+  reconcile(key: string): void {
+    const { cluster, ledger, link } = this.#options
+    if (!link.isInStep || this.#parse(key) === undefined) return
 
-  /** The node runs. */
-  start(): void {
-    const { node, clock } = this.#options
-    const { signal } = this.#listening
-    for (const name of ['change', 'entry'] as const) {
-      node.addEventListener(
-        name,
-        ({ detail }) => detail.channel === 'shared_db' && this.#clusterChanged(detail.key),
-        { signal },
-      )
-    }
-    signal.addEventListener(
-      'abort',
-      every(clock, rereadMs, () => this.#reread()),
-    )
-  }
+    const { observed, unacknowledged } = ledger.get(key)
+    const clusterTime = cluster.timeOf(key)
+    const action = actionOf({
+      desired: this.#desired(key),
+      observed,
+      unacknowledged,
+      hasJoined: cluster.hasJoined,
+      canSeed: observed !== off && clusterTime === undefined,
+    })
 
-  /**
-   * The node has had time to find the others, so a key that it does not know is new to the cluster.
-   */
-  settle(): void {
-    this.#isSettled = true
-    for (const key of this.#mirror.keys()) this.#clusterChanged(key)
-  }
-
-  stop(): void {
-    this.#listening.abort()
-    this.#survey.stop()
-    this.#differences.endAll()
-    this.#endQuestion()
-  }
-
-  /**
-   * Makes Asterisk route calls by the state of a shared device, if this is the lamp of a night
-   * switch.
-   */
-  steer(device: string, state: DeviceState): void {
-    const { key, lamp, on, off } = switches.night
-    const number = numberIn(device, lamp)
-    const position = [on, off].find((each) => each.lamp === state)
-    if (number === undefined) return
-    if (position === undefined) {
-      this.#modes.delete(number)
-      return this.#differences.end(key + number)
-    }
-    this.#modes.set(number, position.value)
-    this.#add(key + number, { kind: 'night', number, link: 'in step' })
-  }
-
-  /** Asterisk reported a device, which can be the lamp of a user's switch. */
-  reported(device: string, { value, link }: Report): void {
-    for (const kind of this.#kinds) {
-      const number = numberIn(device, switches[kind].lamp)
-      if (number === undefined) continue
-      const key = switches[kind].key + number
-      const isOn = value === 'BUSY' || value === 'INUSE'
-      if (isOn !== this.#lamps.get(key)) this.#differences.end(key)
-      this.#lamps.set(key, isOn)
-      if (link === 'in step' || isOn) this.#add(key, { kind, number, link })
+    switch (action.kind) {
+      case 'seed':
+        return cluster.publish(key, action.value, { time: seedTime })
+      case 'confirm':
+        return ledger.update(key, { syncedTime: clusterTime })
+      case 'send':
+      case 'await':
+        // Only the reply to a check acknowledges a write.
+        return this.#ensureCheck(key, 'cluster')
+      case 'leave':
+        return
     }
   }
 
-  /** Asterisk has started anew. Its database can have lost the last changes. */
-  restarted(): void {
+  /** Takes the report of any device. Ignores all but the lamps of user features. */
+  onLampReport(device: string, { value, isLive }: Report): void {
+    const { features, mismatches } = this.#options
+    const userKey = parseUserKey(features, 'lamp', device)
+    if (userKey === undefined) return
+
+    const isOn = value === 'BUSY' || value === 'INUSE'
+    if (isOn !== this.#lamps.get(userKey.key)) mismatches.clear(userKey.key)
+    this.#lamps.set(userKey.key, isOn)
+
+    if (isLive) this.#enqueueCheck(userKey, 'lamp')
+    else if (isOn) this.#enqueueCheck(userKey, 'cluster')
+  }
+
+  /** Reads each call target that is in use, and some of the other keys. */
+  poll(): void {
+    const { ledger, poller } = this.#options
+    const keys = [...new Set([...ledger.keys(), ...this.#lamps.keys()])]
+    const inTurn = poller.rotate(keys)
+    const isInUse = (key: string): boolean => (ledger.get(key).observed ?? off) !== off
+
+    const users = keys
+      .filter((key) => inTurn.has(key) || (isCallTarget(key) && isInUse(key)))
+      .flatMap((key) => this.#parse(key)?.user ?? [])
+    poller.read([...new Set(users)], (key, value) => this.#onPolled(key, value))
+  }
+
+  /** A poll only triggers a check, since a write can overtake its reply. */
+  #onPolled(key: string, value: string | undefined): void {
+    const { ledger, link, clock } = this.#options
+    const { observed } = ledger.get(key)
+    const isUnused = observed === undefined && (value ?? off) === off && !this.#lamps.has(key)
+    if (isUnused || !link.isInStep) return
+
+    if (observed === undefined || value !== observed) return this.#ensureCheck(key, 'poll')
+    this.#readAtMs.set(key, clock.wallMs())
+    this.reconcile(key)
+  }
+
+  /** AstDB can have lost its last changes. An earlier value that returns is an echo. */
+  onAsteriskRestart(): void {
+    const { ledger } = this.#options
     this.#lamps.clear()
-    this.#endQuestion()
-    for (const key of this.#mirror.keys()) {
-      const { told, unsaved = [] } = this.#mirror.get(key)
-      this.#mirror.update(key, { told: [...unsaved, ...told], unsaved: undefined })
+    for (const key of ledger.keys()) {
+      const { unacknowledged, unsaved = [] } = ledger.get(key)
+      ledger.update(key, { unacknowledged: [...unsaved, ...unacknowledged], unsaved: undefined })
     }
   }
 
-  /** The link is in step again. Any key can have changed meanwhile. */
-  caughtUp(): void {
-    if (this.#question !== undefined) this.#tasks.set(this.#question.key, this.#question.task)
-    this.#endQuestion()
-    this.#differences.endAll()
-    for (const [key, task] of this.#tasks) {
-      this.#tasks.set(key, { ...task, link: 'catching up', isSurveyed: false })
-    }
-    for (const key of [...this.#mirror.keys(), ...this.#cluster.keys()]) this.#compare(key)
-    this.#askNext()
+  /** Any key can have changed, at any time since the link was last in step. */
+  onCaughtUp(): void {
+    const { ledger, cluster } = this.#options
+    this.#triggers.clear()
+    for (const key of [...ledger.keys(), ...cluster.keys()]) this.#ensureCheck(key, 'cluster')
   }
 
-  #reread(): void {
-    if (this.#options.link.state !== 'in step') return
-    for (const number of this.#modes.keys()) {
-      this.#add(switches.night.key + number, { kind: 'night', number, link: 'in step' })
-    }
-    const keys = [...new Set([...this.#mirror.keys(), ...this.#lamps.keys()])]
-    const from = this.#swept < keys.length ? this.#swept : 0
-    this.#swept = from + sweepKeys
-    const due = keys.filter((key, index) => {
-      const hasTarget =
-        key.startsWith(switches.forwarding.key) && Boolean(this.#mirror.get(key).held)
-      return hasTarget || (index >= from && index < this.#swept)
-    })
-    this.#survey.read([...new Set(due.flatMap((key) => this.#switchOf(key)?.number ?? []))])
+  /** A check that is already queued keeps its trigger. */
+  #ensureCheck(key: string, trigger: Trigger): void {
+    const userKey = this.#parse(key)
+    if (userKey !== undefined && !this.#options.queue.has(key)) this.#enqueueCheck(userKey, trigger)
   }
 
-  /** A survey only shows which keys need a comparison, since a write can overtake its answer. */
-  #surveyed(key: string, value: string | undefined): void {
-    const { held } = this.#mirror.get(key)
-    const isUnused = held === undefined && !value && !this.#lamps.has(key)
-    if (isUnused || this.#options.link.state !== 'in step') return
-
-    if (held === undefined || value !== held) return this.#compare(key, { isSurveyed: true })
-    this.#readAtMs.set(key, this.#options.clock.wallMs())
-    this.#clusterChanged(key)
+  #enqueueCheck(userKey: UserKey, trigger: Trigger): void {
+    const { key } = userKey
+    this.#triggers.set(key, trigger)
+    this.#options.queue.add({ key, isUrgent: false, send: (done) => this.#check(userKey, done) })
   }
 
-  /**
-   * The value that Asterisk must have. Undefined if the cluster has none, or one that is no value
-   * of a switch.
-   */
-  #wanted(key: string): string | undefined {
-    const value = this.#cluster.get(key) ?? (this.#cluster.isUnset(key) ? '' : undefined)
-    return value !== undefined && isSwitchValue(value) && this.#options.settings.mode === 'bridge'
-      ? value
-      : undefined
-  }
+  // The check
 
-  #clusterChanged(key: string): void {
-    const { held, told } = this.#mirror.get(key)
-    const wanted = this.#wanted(key)
-    if (this.#options.link.state !== 'in step' || this.#switchOf(key) === undefined) return
-    if (wanted === undefined) {
-      // No server has set it yet. Any change must count more than this value, whose age is not
-      // known.
-      if (this.#isSettled && held && this.#cluster.timeOf(key) === undefined) {
-        this.#cluster.publish(key, held, { time: 0 })
-      }
-    } else if (wanted !== held || told.length > 0) this.#compare(key)
-    else this.#mirror.update(key, { time: this.#cluster.timeOf(key) })
-  }
+  #check(userKey: UserKey, done: () => void): Attempt {
+    const { ledger, dialplan, link } = this.#options
+    const { feature, user, key } = userKey
+    const trigger = this.#triggers.get(key) ?? 'cluster'
+    this.#triggers.delete(key)
 
-  #switchOf(key: string): Omit<Task, 'link'> | undefined {
-    const kind = this.#kinds.find((each) => numberIn(key, switches[each].key) !== undefined)
-    return kind && { kind, number: key.slice(switches[kind].key.length) }
-  }
-
-  #compare(key: string, { isSurveyed = false } = {}): void {
-    const found = this.#switchOf(key)
-    if (found !== undefined && !this.#tasks.has(key)) {
-      this.#add(key, { ...found, link: 'catching up', isSurveyed })
-    }
-  }
-
-  #add(key: string, task: Task): void {
-    this.#tasks.set(key, task)
-    this.#askNext()
-  }
-
-  // Messages
-
-  #askNext(): void {
-    const { link, clock } = this.#options
-    if (
-      this.#question !== undefined ||
-      link.state !== 'in step' ||
-      this.#listening.signal.aborted
-    ) {
-      return
-    }
-    // A night switch does not wait for all users, whose dialplan can be missing.
-    const tasks = [...this.#tasks]
-    const next = tasks.find(([, { kind }]) => kind === 'night') ?? tasks[0]
-    if (next === undefined) return
-    const [key, task] = next
-    this.#tasks.delete(key)
-    if (task.kind === 'night' && !this.#modes.has(task.number)) return this.#askNext()
-    const { held } = this.#mirror.get(key)
     // A key that was never read is read first.
-    const value = held === undefined ? '' : (this.#wanted(key) ?? held)
-    const question: Question = {
-      id: newMessageId(),
-      key,
-      task,
-      writes: value !== (held ?? ''),
-      cancel: [],
-    }
-    this.#question = question
-    question.cancel.push(clock.after(retryMs, () => this.#retry(question)))
-    if (question.writes) this.#mirror.tell(key, value)
-    if (task.kind === 'night') {
-      return this.#send(question, task.number, this.#modes.get(task.number)!)
-    }
-    // The cluster itself steers a lamp whose newest entry counts.
-    const mayCorrect =
-      this.#options.settings.mode === 'bridge' &&
-      !this.#options.isLatest(switches[task.kind].lamp + task.number)
-    const light = mayCorrect && this.#differences.ageMs(key) >= correctMs ? ['light'] : []
-    this.#send(
-      question,
-      task.kind,
-      [question.id, task.number, held ?? '', value, ...light].join('/'),
-    )
-  }
+    const { observed } = ledger.get(key)
+    const oldValue = observed ?? off
+    const newValue = observed === undefined ? off : (this.#desired(key) ?? observed)
+    const isWrite = newValue !== oldValue
+    if (isWrite) ledger.expectEcho(key, newValue)
 
-  #send(question: Question, extension: string, body: string): void {
-    const cancel = sendToDialplan(this.#options, { extension, body }, (isAccepted) => {
-      if (question.task.kind !== 'night') return isAccepted ? undefined : this.#complain()
-      if (isAccepted) this.#differences.end(question.key)
-      else this.#nightRefused(question)
-      this.#endQuestion()
-      this.#askNext()
+    const cancel = dialplan.call({
+      extension: feature.name,
+      args: [user, oldValue, newValue, ...(this.#mustCorrectLamp(userKey) ? ['light'] : [])],
+      onResponse: (isAccepted) => {
+        if (!isAccepted) this.#raiseNoDialplan()
+      },
+      onReply: (value) => {
+        // The queue repeats a failed write after its timeout.
+        if (isWrite && value === oldValue) return this.#recordMismatch(key, notWritten(key))
+        this.#onValue(userKey, value, trigger)
+        done()
+      },
     })
-    question.cancel.push(cancel)
+    const onTimeout = (): void => {
+      if (link.isInStep) this.#raiseNoDialplan()
+      this.#ensureCheck(key, trigger)
+    }
+    return { cancel, onTimeout }
   }
 
-  /**
-   * A plain Asterisk has no dialplan for it, and needs none. Only the setup for FreePBX makes the
-   * lamps of night switches local.
-   */
-  #nightRefused(question: Question): void {
-    const remedy = 'run "lampfield asterisk setup"'
-    if (
-      this.#options.settings.devicesLocal?.test(switches.night.lamp + question.task.number) === true
-    ) {
-      this.#differs(
-        question,
-        `Calls on this server do not follow the day/night switch of all servers, ${question.key}: ${remedy}.`,
-      )
-    } else {
-      this.#warnOnce(
-        `calls on this server do not follow the day/night switch of all servers. If it has FreePBX, ${remedy}`,
-      )
+  #onValue(userKey: UserKey, value: string, trigger: Trigger): void {
+    const { ledger, mismatches, problems, clock, log } = this.#options
+    const { key } = userKey
+    problems.clear('no-dialplan')
+    if (!isSafeValue(value)) {
+      logReport(log, key, value, { kind: 'ignored', rule: 'invalid' })
+      return this.#recordMismatch(key, notShared(key))
     }
+
+    if (value !== ledger.get(key).observed) mismatches.clear(key)
+    this.#compareLamp(userKey, value)
+
+    // The lamp can have announced the change while the check was in flight.
+    const isLive = trigger === 'lamp' || this.#triggers.get(key) === 'lamp'
+    const notBeforeMs = trigger === 'poll' ? this.#readAtMs.get(key) : undefined
+    this.#readAtMs.set(key, clock.wallMs())
+    this.#accept(key, { value, first: value, isLive, notBeforeMs })
   }
 
-  /** The dialplan sent a message. */
-  answered(body: string): void {
-    this.#survey.answered(body)
-    const question = this.#question
-    if (question === undefined || !body.startsWith(`${question.id}/`)) return
-    const { key, task } = question
-    const value = body.slice(question.id.length + 1).trim()
-    // The question is asked again after a pause.
-    if (question.writes && value === this.#mirror.get(key).held) {
-      return this.#differs(
-        question,
-        `Asterisk does not write ${key}, so it differs from the other servers: see its log.`,
-      )
+  #accept(key: string, report: Report): void {
+    const { cluster, ledger, log } = this.#options
+    const record = ledger.get(key)
+    // A feature that was never seen was off until its lamp announced a change.
+    const observed = report.isLive ? (record.observed ?? off) : record.observed
+    const verdict = verdictOf(report, { ...record, observed })
+    logReport(log, key, report.value, verdict)
+
+    this.#observe(key, report.value)
+    if (verdict.kind === 'change') {
+      cluster.publish(key, report.value, { time: timeOfChange(report, record) })
     }
-    this.#endQuestion()
-    this.#options.problems.set('dialplan', undefined)
-    if (isSwitchValue(value)) {
-      if (value !== this.#mirror.get(key).held) this.#differences.end(key)
-      this.#compareLamp(question, value !== '')
-      const notBeforeMs = task.isSurveyed === true ? this.#readAtMs.get(key) : undefined
-      this.#readAtMs.set(key, this.#options.clock.wallMs())
-      // The lamp can have announced the change while the message was on its way.
-      const link = this.#tasks.get(key)?.link === 'in step' ? 'in step' : task.link
-      this.#take(key, { value, first: value, link, notBeforeMs })
-    } else {
-      this.#differs(
-        question,
-        `${key} stays on this server, because its value has other characters than digits, letters, +, * and #.`,
-      )
-    }
-    this.#askNext()
+    this.reconcile(key)
   }
 
-  #compareLamp(question: Question, isOn: boolean): void {
-    const { key, task } = question
+  /** Records a value, and remembers the previous ones until Asterisk has saved it. */
+  #observe(key: string, value: string): void {
+    const { cluster, ledger, link, clock } = this.#options
+    const { observed: previous = off, unsaved: earlier } = ledger.get(key)
+    const unsaved = previous === value ? earlier : [...new Set(earlier).add(previous)]
+    ledger.update(key, { observed: value, unacknowledged: [], unsaved })
+    if (unsaved === undefined) return
+
+    clock.after(savedAfterMs, () => {
+      const isSaved = link.isInStep && ledger.get(key).unsaved === unsaved
+      if (isSaved && !cluster.isClosed) ledger.update(key, { unsaved: undefined })
+    })
+  }
+
+  #desired(key: string): string | undefined {
+    const { cluster, settings } = this.#options
+    if (settings.mode !== 'bridge') return undefined
+
+    const value = cluster.hasTombstone(key) ? off : cluster.get(key)
+    return value !== undefined && isSafeValue(value) ? value : undefined
+  }
+
+  #parse(key: string): UserKey | undefined {
+    return parseUserKey(this.#options.features, 'key', key)
+  }
+
+  // Mismatches
+
+  #compareLamp(userKey: UserKey, value: string): void {
+    const { key } = userKey
+    const isOn = value !== off
     const isLit = this.#lamps.get(key)
-    if ((isLit ?? false) === isOn) return this.#differences.end(key)
-    const { lamp, on, off } = switches[task.kind]
-    const command = `devstate change ${lamp}${task.number} ${(isOn ? on : off).lamp}`
-    const sentence = `${key} is ${isOn ? 'on' : 'off'} in the database of Asterisk, and its lamp is not: run asterisk -rx "${command}".`
-    // A filter in pjsip.conf can hide the lamp.
-    this.#differs(question, isLit === undefined ? undefined : sentence)
+    if (isOn === (isLit ?? false)) return this.#options.mismatches.clear(key)
+
+    const isLampHidden = isLit === undefined
+    this.#recordMismatch(key, isLampHidden ? undefined : wrongLamp(userKey, isOn ? 'on' : 'off'))
   }
 
-  #differs({ key, task }: Question, sentence: string | undefined): void {
-    this.#differences.note(key, sentence, () =>
-      this.#add(key, this.#tasks.get(key) ?? { ...task, link: 'in step' }),
+  /** A lamp with the reducer `latest` belongs to the cluster, and is left to it. */
+  #mustCorrectLamp({ key, lamp }: UserKey): boolean {
+    const { settings, isLatest, mismatches } = this.#options
+    if (settings.mode !== 'bridge' || isLatest(lamp)) return false
+    return mismatches.ageMs(key) >= correctLampAfterMs
+  }
+
+  #recordMismatch(key: string, message: string | undefined): void {
+    this.#options.mismatches.record(key, message, () => this.#ensureCheck(key, 'lamp'))
+  }
+
+  #raiseNoDialplan(): void {
+    this.#options.problems.raise(
+      'no-dialplan',
+      'The dialplan for the setting follow does not answer, so do not disturb and forwarding ' +
+        'stay on this server: run "lampfield asterisk setup".',
     )
-  }
-
-  #take(key: string, report: Report): void {
-    const { clock, link } = this.#options
-    const known = this.#mirror.get(key)
-    const { value } = report
-    // A switch that was never used is off.
-    const before = known.held ?? ''
-    const unsaved =
-      before === value ? known.unsaved : [...new Set([...(known.unsaved ?? []), before])]
-    this.#mirror.update(key, { held: value, told: [], unsaved })
-    if (unsaved !== undefined) {
-      clock.after(savedMs, () => {
-        const isSaved =
-          link.state === 'in step' &&
-          this.#mirror.get(key).unsaved === unsaved &&
-          !this.#listening.signal.aborted
-        if (isSaved) this.#mirror.update(key, { unsaved: undefined })
-      })
-    }
-    if (
-      judge(report, report.link === 'in step' ? { ...known, held: before } : known) === 'change'
-    ) {
-      this.#cluster.publish(key, value, { time: timeOf(report, known) })
-    }
-    this.#clusterChanged(key)
-  }
-
-  #retry({ key, task }: Question): void {
-    this.#endQuestion()
-    if (task.kind !== 'night' && this.#options.link.state === 'in step') this.#complain()
-    this.#add(key, this.#tasks.get(key) ?? task)
-  }
-
-  #endQuestion(): void {
-    for (const cancel of this.#question?.cancel ?? []) cancel()
-    this.#question = undefined
-  }
-
-  #complain(): void {
-    this.#options.problems.set(
-      'dialplan',
-      'The dialplan for the setting follow does not answer, so do not disturb and forwarding stay on this server: run "lampfield asterisk setup".',
-    )
-  }
-
-  #warnOnce(sentence: string): void {
-    if (!this.#warned.has(sentence)) this.#options.log.warn(`asterisk: ${sentence}`)
-    this.#warned.add(sentence)
   }
 }
+
+const notWritten = (key: string): string =>
+  `Asterisk does not write ${key}, so it differs from the other servers: see its log.`
+
+const notShared = (key: string): string =>
+  `${key} stays on this server, because its value has other characters than digits, letters, ` +
+  '+, * and #.'
+
+const wrongLamp = ({ feature, key, lamp }: UserKey, position: 'on' | 'off'): string =>
+  `${key} is ${position} in the database of Asterisk, and its lamp is not: ` +
+  `run asterisk -rx "devstate change ${lamp} ${feature.lamp[position]}".`

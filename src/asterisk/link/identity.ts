@@ -3,80 +3,88 @@ import type { Log } from '../../cluster/environment.ts'
 import { dockerAddresses } from '../../cluster/network/identity.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { EntityId } from '../../model/entity-id.ts'
-import type { Journal } from '../storage/journal.ts'
 import type { Problems } from '../problems.ts'
-import type { LinkState } from '../reconciler/report.ts'
+import type { Store } from '../storage/store.ts'
 
 export interface IdentityOptions {
   readonly node: Node
   /** Whether the user chose the entity ID of the node. */
-  readonly isFixed: boolean
-  /** Maps the node's own entity ID to the one that it took from Asterisk. */
-  readonly journal: Journal
+  readonly isEntityFixed: boolean
+  readonly store: Store
   readonly problems: Problems
   readonly log: Log
 }
 
 export class Identity {
-  /** The entity ID of Asterisk, known from its first report. */
+  /** The entity ID in the last report of Asterisk. */
   reported: EntityId | undefined
+  /** Whether that differs from the ID that the user chose. Then no state is exchanged. */
+  hasConflict = false
+
   readonly #options: IdentityOptions
   /** The entity ID that the node has without Asterisk. */
-  #own: EntityId = ''
-  /** Entity IDs that the Asterisk of another server can have too. The node does not take them. */
-  readonly #shared = dockerAddresses()
+  #default: EntityId = ''
+  /** Containers on other hosts can have these entity IDs too, so the node does not adopt them. */
+  readonly #ambiguous = dockerAddresses()
 
   constructor(options: IdentityOptions) {
     this.#options = options
   }
 
-  /**
-   * Continues with the entity ID that the node last took from Asterisk, which on a standby does not
-   * run. A copy of this disk on another machine has another ID of its own, and so finds none.
-   */
-  async resume(): Promise<void> {
-    const { node, isFixed, journal } = this.#options
-    await journal.load()
-    this.#own = node.entity
+  /** The entity ID of Asterisk, as far as it is known. */
+  get asterisk(): EntityId {
+    return this.reported ?? this.#options.node.entity
+  }
 
-    const taken = journal.get(node.entity) ?? ''
-    if (!isFixed && /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(taken)) await node.useEntity(taken)
+  /** In a container, Asterisk can have the entity ID of any node, and only a report shows it. */
+  get isUncertain(): boolean {
+    return this.reported === undefined && this.#ambiguous.length > 0
   }
 
   /**
-   * Takes the entity ID of a report, and returns whether Asterisk and the node are now the same
-   * server. A node without a chosen entity ID takes that of Asterisk.
+   * The entity ID under which Asterisk gets the states of a server. If the IDs of this node and of
+   * Asterisk differ, they are swapped, because another node can have that of Asterisk.
    */
-  accept(entity: EntityId): boolean {
-    const { node, isFixed, journal, problems, log } = this.#options
-    this.reported = entity
+  toAsterisk(entity: EntityId): EntityId {
+    const { node } = this.#options
+    if (entity === node.entity) return this.asterisk
+    return entity === this.asterisk ? node.entity : entity
+  }
 
-    const isOther = entity !== node.entity && !this.#shared.includes(entity)
-    if (isOther && isFixed) {
-      problems.set(
-        'entity',
+  /**
+   * Continues with the entity ID that the node last adopted, since Asterisk does not run on a
+   * standby. A copy of this disk on another machine has another default ID, and so finds none.
+   */
+  async restore(): Promise<void> {
+    const { node, isEntityFixed, store } = this.#options
+    this.#default = node.entity
+
+    const adopted = store.entities.get(node.entity) ?? ''
+    const isValid = /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/.test(adopted)
+    if (isValid && !isEntityFixed) await node.useEntity(adopted)
+  }
+
+  /** A node without a fixed entity ID adopts that of the report. */
+  onReport(entity: EntityId): void {
+    const { node, isEntityFixed, store, problems, log } = this.#options
+    const differs = entity !== node.entity && !this.#ambiguous.includes(entity)
+    this.reported = entity
+    this.hasConflict = differs && isEntityFixed
+
+    if (this.hasConflict) {
+      return problems.raise(
+        'entity-conflict',
         `Asterisk has the entity ID ${entity} and this node has ${node.entity}, so they ` +
           'exchange nothing: remove entity_id from lampfield.conf, or set ' +
           `"entityid = ${node.entity}" in asterisk.conf and restart Asterisk.`,
       )
-      return false
     }
 
-    if (isOther) {
+    if (differs) {
       log.info(`asterisk: this node takes the entity ID of its Asterisk, ${entity}`)
       void node.useEntity(entity)
-      journal.set(this.#own, entity)
+      store.entities.set(this.#default, entity)
     }
-    problems.set('entity', undefined)
-    return true
-  }
-
-  /**
-   * The entity ID that Asterisk takes for its own, or undefined while the node must wait for it. In
-   * a container only a report shows it. An Asterisk that has caught up without any has no states.
-   */
-  assumed(deviceLink: LinkState): EntityId | undefined {
-    const mustWait = this.#shared.length > 0 && deviceLink !== 'in step'
-    return this.reported ?? (mustWait ? undefined : this.#options.node.entity)
+    problems.clear('entity-conflict')
   }
 }

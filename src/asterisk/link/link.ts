@@ -1,292 +1,316 @@
 /**
- * The link with Asterisk for one event package, as a state machine. Asterisk sends its reports
- * through one queue, and does not say where the old ones end. So the node publishes a mark under
- * Asterisk's own entity ID. Asterisk reports it like any own state, behind all earlier ones.
+ * The link with Asterisk for one event package, as a state machine. It separates live reports from
+ * old ones, and passes both to the reconcilers.
  *
- *     any state ── a report without a tag ──► starting ──┐
- *     absent, refused ── Asterisk answers ──► catching up ┴── the mark returns ──► in step
- *     any state ── silence ──► absent         any state ── an error status ──► refused
+ *     any state ── an initial PUBLISH ───────► starting ───┐
+ *     absent, refused ── Asterisk responds ──► catching up ┴── the marker returns ──► in step
+ *     any state ── silence ──► absent          any state ── an error response ──► refused
  */
-import { randomInt } from 'node:crypto'
-import type { Cancel, Clock } from '../../cluster/environment.ts'
-import type { EntityId } from '../../model/entity-id.ts'
-import { Publication, Publisher, type PublicationOptions } from './publisher.ts'
-import type { LinkState, Report } from '../reconciler/report.ts'
-import type { SipResponse } from '../sip/message.ts'
-import { markMessage, markOf, otherEntity, reportOf, type StateMessage } from './state-message.ts'
-
-/** Asterisk is asked again after a refusal, since the user may have loaded its configuration. */
-export const retryMs = 5000
-/** When it refuses a state, it is stopping, or its configuration was removed. */
-const stoppingMs = 1000
+import type { Cancel, Clock, Log } from '../../cluster/environment.ts'
+import { nameFault } from '../../model/name.ts'
+import type { Reconciler } from '../reconciler/reconciler.ts'
+import { logReport, type Report } from '../reconciler/report.ts'
+import { isSuccess, type SipResponse } from '../sip/message.ts'
+import { Publication, type PublicationOptions } from '../sip/publication.ts'
+import type { Identity } from './identity.ts'
+import { markerIdOf, markerMessage, newMarkerId, PendingMarker, silentMarker } from './marker.ts'
+import { Publisher } from './publisher.ts'
+import {
+  isTransient,
+  keyAndValueOf,
+  type EventPackage,
+  type StateMessage,
+  type ValueMessage,
+} from './state-message.ts'
 
 /**
- * With a password, a probe is a publication only this often, because Asterisk writes each one into
- * its security log.
+ * - `absent`: Asterisk does not respond.
+ * - `refused`: it responds, but does not accept this node.
+ * - `starting`: it has just started, and reports what it found on its disk.
+ * - `catching up`: it reports what this node has missed, and then all that it has.
+ * - `in step`: it reports each value when it is set.
  */
+export type LinkState = (typeof linkStates)[number]
+export const linkStates = ['absent', 'refused', 'starting', 'catching up', 'in step'] as const
+
+/** A refused handshake is repeated after this time, since the user may load the configuration. */
+export const handshakeRetryMs = 5000
+/** When Asterisk refuses a state, it is stopping, or its configuration was removed. */
+const stateRetryMs = 1000
+
+/** Asterisk writes each authenticated request into its security log, so most probes are pings. */
 const authenticatedProbeMs = 60_000
 
-/**
- * A filter in pjsip.conf can swallow the mark. The queue counts as empty when Asterisk has answered
- * for this time, with few reports and no new name. It is longer than the pause before Asterisk
- * repeats a message (timer T2 of RFC 3261).
- */
-const quiet = { ms: 6000, reportsMax: 300 }
-
-/** Takes the reports of one event package, and tells Asterisk what the cluster has. */
-export interface Exchange {
-  /** Asterisk has started anew, and has forgotten what it was told. */
-  restarted(): void
-  /** Asterisk accepts states, and may lack any of them. */
-  accepted(): void
-  reported(key: string, report: Report): void
-  /** The link is in step now. Asterisk has these keys, and has reported all that it was told. */
-  caughtUp(keys: ReadonlySet<string>): void
-  /** Asterisk is absent, or refuses this node. */
-  lost(): void
-}
-
 export interface LinkOptions extends PublicationOptions {
+  readonly event: EventPackage
+  readonly identity: Identity
   readonly clock: Clock
-  /** The entity ID of Asterisk, as far as it is known. */
-  readonly entity: () => EntityId
-  /** Asterisk refused a request, or with undefined accepted one. */
-  readonly refused: (response: SipResponse | undefined) => void
-}
-
-/** A mark on its way through Asterisk. */
-interface Mark {
-  readonly entity: EntityId
-  readonly returned: readonly (() => void)[]
-  /** Since when Asterisk has been quiet, and how much it has reported since. */
-  quietMs: number
-  reports: number
+  readonly log: Log
+  /** Asterisk has accepted the handshake. */
+  readonly onAccepted: () => void
+  /** Asterisk has refused the handshake or a marker. */
+  readonly onRefused: (response: SipResponse) => void
 }
 
 export class Link {
   readonly publisher: Publisher
-  readonly #options: LinkOptions
-  #exchange: Exchange | undefined
-  #state: LinkState = 'catching up'
-  /**
-   * Whether reports can be missing, so that Asterisk must be asked for all. One that starts while
-   * the node listens reports all by itself.
-   */
-  #hasGap = true
-  /** The merged reports that wait until the link is in step. */
-  readonly #backlog = new Map<string, { readonly first: string; value: string }>()
-  /**
-   * Carries questions, marks and probes. Asterisk handles the requests of one publication in order.
-   */
-  #questions: Publication
-  #cancelRetry: Cancel = () => {}
-  /** Tells the marks of this link from those that an earlier one has left in the queue. */
-  #markNumber = 0
-  #mark: Mark | undefined
-  /** What waits for the next mark. */
-  #unmarked: (() => void)[] = []
-  #probedAt = Number.NEGATIVE_INFINITY
-  /** Whether the last mark returned, which proves that states flow both ways. */
+  /** Whether the last marker returned, which proves that states flow both ways. */
   hasRoundTrip = false
-  received = 0
+  reportCount = 0
+
+  readonly #options: LinkOptions
+  /** Empty before the start and after the stop. */
+  #reconcilers: readonly Reconciler[] = []
+  #state: LinkState = 'catching up'
+  /** Whether reports can be missing. An Asterisk that starts reports all states by itself. */
+  #needsRefresh = true
+  /** One merged report for each key, until the link is in step. */
+  readonly #backlog = new Map<string, Report>()
+
+  /** Carries handshakes, markers and probes, which Asterisk then handles in order. */
+  #control: Publication
+  #cancelRetry: Cancel | undefined
+  #probedAt = Number.NEGATIVE_INFINITY
+
+  /** Tells the current markers from those that are left in Asterisk's queue. */
+  #markerId = 0
+  #marker: PendingMarker | undefined
+  #awaitingNextMarker: (() => void)[] = []
 
   constructor(options: LinkOptions) {
     this.#options = options
-    this.#questions = new Publication(options)
-    this.publisher = new Publisher({ ...options, refused: () => this.#refuse(stoppingMs) })
+    this.#control = new Publication(options)
+    this.publisher = new Publisher(options, () => this.#backOff(stateRetryMs))
   }
 
   get state(): LinkState {
     return this.#state
   }
 
-  /** Until this call, reports only wait. */
-  start(exchange: Exchange): void {
-    this.#exchange = exchange
-    if (this.#state === 'starting') exchange.restarted()
-    this.#ask()
+  get isInStep(): boolean {
+    return this.#state === 'in step'
+  }
+
+  // Transitions
+
+  /** Until this call, reports wait in the backlog. */
+  start(reconcilers: readonly Reconciler[]): void {
+    this.#reconcilers = reconcilers
+    if (this.#state === 'starting') {
+      for (const reconciler of reconcilers) reconciler.onAsteriskRestart()
+    }
+    this.#sendHandshake()
   }
 
   stop(): void {
-    this.#enter('absent')
-    this.#exchange = undefined
+    this.#reset('absent')
+    this.#reconcilers = []
   }
 
-  /** Asterisk sent a request without a tag: no node has answered this process before. */
-  begin(): void {
+  /** No node has responded to this process of Asterisk before. */
+  onInitialPublish(): void {
     if (this.#state !== 'starting') {
-      this.#hasGap = this.#state === 'catching up' || this.#state === 'refused'
+      this.#needsRefresh = this.#state === 'catching up' || this.#state === 'refused'
     }
-    this.#enter('starting')
+    this.#reset('starting')
     this.#backlog.clear()
-    this.#exchange?.restarted()
-    this.#ask()
+
+    for (const reconciler of this.#reconcilers) reconciler.onAsteriskRestart()
+    this.#sendHandshake()
   }
 
-  /** Reports may have been lost. */
+  /** Requests all states, because reports may have been lost. */
   catchUp(): void {
-    this.#hasGap = true
-    this.#enter('catching up')
-    this.#ask()
+    this.#needsRefresh = true
+    this.#reset('catching up')
+    this.#sendHandshake()
   }
 
-  /** Asterisk is gone. Any answer ends this state. */
-  lose(): void {
-    this.#enter('absent')
-    this.#exchange?.lost()
-    this.#questions.request(undefined, () => this.catchUp())
+  /** Asterisk is gone. Any response ends this state. */
+  disconnect(): void {
+    this.#goDown('absent')
+    this.#control.refresh(() => this.catchUp())
   }
 
-  /** Exchanges nothing more, until Asterisk starts anew. */
+  /** Exchanges nothing more until Asterisk restarts. */
   suspend(): void {
-    if (this.#state === 'refused') return this.#cancelRetry()
-    this.#enter('refused')
-    this.#exchange?.lost()
+    if (this.#state === 'refused') this.#cancelRetry?.()
+    else this.#goDown('refused')
   }
 
-  /** Asterisk published something. */
-  take(message: StateMessage): void {
-    if (this.#state === 'absent') this.catchUp()
-    // A mark under another entity ID does not return.
-    if (this.#mark !== undefined && this.#mark.entity !== message.eid) {
-      this.#sendMark(this.#mark.returned)
-    }
-    if (message.type === 'refresh') {
-      return this.#state === 'in step' ? this.#exchange?.accepted() : undefined
-    }
-    const number = markOf(message)
-    if (number !== undefined) return number === this.#markNumber ? this.#endMark(true) : undefined
-    const [key, value] = reportOf(message) ?? []
-    if (key === undefined || value === undefined) return
-    this.received++
-    if (this.#mark !== undefined) this.#mark.reports++
-    if (this.#state === 'in step') this.#exchange?.reported(key, { value, link: 'in step' })
-    else this.#merge(key, value)
+  #backOff(retryMs: number): void {
+    this.#goDown('refused')
+    this.#cancelRetry = this.#options.clock.after(retryMs, () => this.catchUp())
   }
+
+  #goDown(state: 'absent' | 'refused'): void {
+    this.#reset(state)
+    for (const reconciler of this.#reconcilers) reconciler.onAsteriskLost?.()
+  }
+
+  #finishCatchUp(): void {
+    for (const [key, report] of this.#backlog) this.#deliver(key, report)
+    const keys = new Set(this.#backlog.keys())
+    this.#backlog.clear()
+
+    this.#setState('in step')
+    for (const reconciler of this.#reconcilers) reconciler.onCaughtUp(keys)
+  }
+
+  /** Enters a state, and cancels all that the previous one had begun. */
+  #reset(state: LinkState): void {
+    this.#setState(state)
+    this.publisher.close()
+    this.#cancelRetry?.()
+    this.#control.cancel()
+    this.#control = new Publication(this.#options)
+    this.#marker = undefined
+    this.#awaitingNextMarker = []
+    this.hasRoundTrip = false
+  }
+
+  #setState(state: LinkState): void {
+    const { event, log } = this.#options
+    if (state !== this.#state) log.debug(`asterisk: the link for ${event} is ${state}`)
+    this.#state = state
+  }
+
+  // Reports
+
+  onMessage(message: StateMessage): void {
+    if (this.#state === 'absent') this.catchUp()
+    if (this.#marker !== undefined && this.#marker.entity !== message.eid) {
+      this.#sendMarker(this.#marker.callbacks)
+    }
+
+    if (message.type === 'refresh') {
+      if (this.isInStep) this.resendAll()
+      return
+    }
+
+    const markerId = markerIdOf(message)
+    if (markerId === undefined) this.#onReport(message)
+    else if (markerId === this.#markerId) this.#completeMarker('returned')
+  }
+
+  /** Lets the reconcilers send all that Asterisk should have. */
+  resendAll(): void {
+    for (const reconciler of this.#reconcilers) reconciler.onAsteriskReady?.()
+  }
+
+  #onReport(message: ValueMessage): void {
+    const { log } = this.#options
+    const { key, value } = keyAndValueOf(message)
+    if (nameFault(key) !== undefined) {
+      return logReport(log, JSON.stringify(key), value, { kind: 'ignored', rule: 'invalid' })
+    }
+    if (isTransient(message)) {
+      return logReport(log, key, value, { kind: 'ignored', rule: 'not-cachable' })
+    }
+
+    this.reportCount += 1
+    this.#marker?.onReport()
+    if (this.isInStep) this.#deliver(key, { value, isLive: true })
+    else this.#addToBacklog(key, value)
+  }
+
+  #addToBacklog(key: string, value: string): void {
+    const earlier = this.#backlog.get(key)
+    this.#backlog.set(key, { value, first: earlier?.first ?? value, isLive: false })
+
+    if (earlier === undefined) this.#marker?.onNewKey()
+    else logReport(this.#options.log, key, earlier.value, { kind: 'ignored', rule: 'superseded' })
+  }
+
+  #deliver(key: string, report: Report): void {
+    for (const reconciler of this.#reconcilers) reconciler.onReport(key, report)
+  }
+
+  // Handshakes and probes
+
+  /** Provokes a response. An Asterisk that has restarted with another configuration refuses it. */
+  probe(): void {
+    if (this.#state === 'refused' || this.#control.isBusy) return
+
+    const { clock, credentials } = this.#options
+    if (credentials !== undefined && clock.now() < this.#probedAt + authenticatedProbeMs) {
+      return this.#control.ping(() => this.#sendMarkerIfAwaited())
+    }
+
+    this.#probedAt = clock.now()
+    this.#control.refresh((response) => {
+      if (isSuccess(response)) this.#sendMarkerIfAwaited()
+      else this.catchUp()
+    })
+  }
+
+  /** Asterisk reads nothing while it boots, so its response shows that it is ready. */
+  #sendHandshake(): void {
+    if (this.#reconcilers.length === 0) return
+
+    const { event, identity, onAccepted } = this.#options
+    const refresh = { type: 'refresh', eid: identity.asterisk } as const
+    this.#markerId = newMarkerId()
+    this.#sendControl(this.#needsRefresh ? refresh : silentMarker(event), () => {
+      onAccepted()
+      this.publisher.open()
+      this.#sendMarker([() => this.#finishCatchUp()])
+      this.resendAll()
+    })
+  }
+
+  #sendControl(message: StateMessage, onSuccess: () => void): void {
+    this.#control.cancel()
+    this.#control.publish(message, (response) => {
+      if (isSuccess(response)) return onSuccess()
+      this.#options.onRefused(response)
+      this.#backOff(handshakeRetryMs)
+    })
+  }
+
+  // Markers
 
   /**
    * Calls back when Asterisk has reported all that it has accepted so far, unless the link changes
    * its state before.
    */
-  afterReports(call: () => void): void {
-    this.#unmarked.push(call)
-    this.#markNext()
+  afterQueuedReports(callback: () => void): void {
+    this.#awaitingNextMarker.push(callback)
+    this.#sendMarkerIfAwaited()
   }
 
-  /**
-   * Asks for a sign of life. An Asterisk that was restarted with another configuration can still
-   * answer, and refuse states.
-   */
-  probe(): void {
-    if (this.#state === 'refused' || this.#questions.isBusy) return
-    const { clock, credentials } = this.#options
-    if (credentials !== undefined && clock.now() < this.#probedAt + authenticatedProbeMs) {
-      return this.#questions.ping(() => this.#markNext())
-    }
-
-    this.#probedAt = clock.now()
-    this.#questions.request(undefined, ({ status }) =>
-      status >= 300 ? this.catchUp() : this.#markNext(),
-    )
+  /** Gives up a marker that Asterisk has dropped. */
+  onTick(asterisk: { readonly isResponsive: boolean }): void {
+    if (this.#marker === undefined) return
+    this.#marker.onTick(asterisk)
+    if (this.#marker.isLost && !this.#control.isBusy) this.#completeMarker('lost')
   }
 
-  /** Call it regularly. `answers`: Asterisk has been heard lately. */
-  tick(answers: boolean): void {
-    const mark = this.#mark
-    if (mark === undefined) return
-    const now = this.#options.clock.now()
-    if (!answers || mark.reports > quiet.reportsMax) {
-      Object.assign(mark, { quietMs: now, reports: 0 })
-    } else if (now - mark.quietMs >= quiet.ms && !this.#questions.isBusy) this.#endMark(false)
+  #sendMarkerIfAwaited(): void {
+    if (this.#marker !== undefined || this.#control.isBusy) return
+    if (this.#awaitingNextMarker.length > 0) this.#sendMarker(this.#awaitingNextMarker.splice(0))
   }
 
-  #merge(key: string, value: string): void {
-    const waiting = this.#backlog.get(key)
-    if (waiting !== undefined) waiting.value = value
-    else {
-      this.#backlog.set(key, { first: value, value })
-      if (this.#mark !== undefined) this.#mark.quietMs = this.#options.clock.now()
-    }
+  #sendMarker(callbacks: readonly (() => void)[]): void {
+    const { event, identity, clock } = this.#options
+    const message = markerMessage(event, this.#markerId, identity.asterisk)
+    this.#marker = new PendingMarker(message.eid, callbacks, clock)
+    this.#sendControl(message, () => this.#sendMarkerIfAwaited())
   }
 
-  /** Drops all that the earlier state had begun. */
-  #enter(state: LinkState): void {
-    this.#state = state
-    this.publisher.close()
-    this.#cancelRetry()
-    this.#questions.cancel()
-    this.#questions = new Publication(this.#options)
-    this.#mark = undefined
-    this.#unmarked = []
-    this.hasRoundTrip = false
-  }
+  #completeMarker(result: 'returned' | 'lost'): void {
+    if (this.#marker === undefined) return
+    const { callbacks } = this.#marker
+    this.#marker = undefined
+    this.hasRoundTrip = result === 'returned'
+    // A marker that was given up can still arrive.
+    if (result === 'lost') this.#markerId = newMarkerId()
 
-  #ask(): void {
-    if (this.#exchange === undefined) return
-    const { event, entity } = this.#options
-    this.#markNumber = randomInt(1, 2 ** 31)
-    // Asterisk reads nothing before it has started, and reports nothing of another entity. So the
-    // second message only asks whether it is ready.
-    const question = this.#hasGap
-      ? ({ type: 'refresh', eid: entity() } as const)
-      : markMessage(event, 0, otherEntity)
-    this.#request(question, () => {
-      this.#options.refused(undefined)
-      this.publisher.open()
-      this.#sendMark([() => this.#finish()])
-      this.#exchange?.accepted()
-    })
-  }
+    for (const callback of callbacks) callback()
 
-  #finish(): void {
-    for (const [key, { first, value }] of this.#backlog) {
-      this.#exchange?.reported(key, { value, first, link: this.#state })
-    }
-    const keys = new Set(this.#backlog.keys())
-    this.#backlog.clear()
-    this.#state = 'in step'
-    this.#exchange?.caughtUp(keys)
-  }
-
-  #refuse(pauseMs: number): void {
-    this.#enter('refused')
-    this.#exchange?.lost()
-    this.#cancelRetry = this.#options.clock.after(pauseMs, () => this.catchUp())
-  }
-
-  #request(message: StateMessage, accepted: () => void): void {
-    this.#questions.cancel()
-    this.#questions.request(message, (response) => {
-      if (response.status < 300) return accepted()
-      this.#options.refused(response)
-      this.#refuse(retryMs)
-    })
-  }
-
-  #markNext(): void {
-    if (this.#mark === undefined && this.#unmarked.length > 0 && !this.#questions.isBusy) {
-      this.#sendMark(this.#unmarked.splice(0))
-    }
-  }
-
-  #sendMark(returned: readonly (() => void)[]): void {
-    const { event, entity, clock } = this.#options
-    this.#mark = { entity: entity(), returned, quietMs: clock.now(), reports: 0 }
-    this.#request(markMessage(event, this.#markNumber, entity()), () => this.#markNext())
-  }
-
-  #endMark(hasReturned: boolean): void {
-    const mark = this.#mark
-    if (mark === undefined) return
-    this.#mark = undefined
-    this.hasRoundTrip = hasReturned
-    // A mark that was given up can still come.
-    if (!hasReturned) this.#markNumber = randomInt(1, 2 ** 31)
-    for (const call of mark.returned) call()
+    // Asterisk caches the marker of mailboxes, and would report it to a node of an earlier release.
     const { event } = this.#options
-    // Asterisk keeps the mark of mailboxes. As that of another entity it is never reported again,
-    // not even to a node of an earlier release.
-    if (event === 'asterisk-mwi') this.publisher.publish('', markMessage(event, 0, otherEntity))
-    this.#markNext()
+    if (event === 'asterisk-mwi') this.publisher.send('', silentMarker(event))
+    this.#sendMarkerIfAwaited()
   }
 }

@@ -3,21 +3,26 @@ import { isDeviceState, type DeviceState } from '../../model/device-state.ts'
 import { parseEntityId, type EntityId } from '../../model/entity-id.ts'
 import { invalid } from '../../model/error.ts'
 import { messagesMax } from '../../model/mailbox.ts'
-import { nameFault } from '../../model/name.ts'
 
 /** The event packages of Asterisk's module res_pjsip_publish_asterisk. */
 export type EventPackage = 'asterisk-devicestate' | 'asterisk-mwi'
 export const eventPackages: readonly EventPackage[] = ['asterisk-devicestate', 'asterisk-mwi']
 
 /** The JSON in the body of a publication, with Asterisk's names. */
-export type StateMessage =
-  /** Asks for all states of the event package. */
-  | { readonly type: 'refresh'; readonly eid: EntityId }
+export type StateMessage = RefreshMessage | ValueMessage
+
+/** Requests all states of the event package. */
+interface RefreshMessage {
+  readonly type: 'refresh'
+  readonly eid: EntityId
+}
+
+export type ValueMessage =
   | {
       readonly type: 'devicestate'
       readonly device: string
       readonly state: DeviceState
-      /** 0: the state is an event that Asterisk itself does not keep. */
+      /** 0: the state is an event that Asterisk itself does not cache. */
       readonly cachable: 0 | 1
       readonly eid: EntityId
     }
@@ -37,6 +42,7 @@ export function parseStateMessage(text: string): StateMessage {
   const fields = parseObject(text)
   const eid = parseEntityId(textOf(fields, 'eid'))
   const type = textOf(fields, 'type')
+
   if (type === 'refresh') return { type, eid }
   if (type === 'mailboxstate') {
     return {
@@ -50,6 +56,7 @@ export function parseStateMessage(text: string): StateMessage {
   if (type !== 'devicestate') {
     throw invalid(`Asterisk published the unknown type "${type.slice(0, 40)}"`)
   }
+
   const state = textOf(fields, 'state')
   return {
     type,
@@ -82,53 +89,18 @@ const countOf = (value: unknown): number =>
   Number.isInteger(value) ? Math.min(Math.max(value as number, 0), messagesMax) : 0
 
 /**
- * Asterisk does not report what it is told under this entity ID. No network card has an address
- * with this first byte.
+ * Asterisk does not report what it receives under this entity ID. No network interface has an
+ * address with this first byte.
  */
-export const otherEntity: EntityId = '03:00:00:00:00:00'
+export const foreignEntity: EntityId = '03:00:00:00:00:00'
 
-/** Names that no phone watches, and that the usual filters let pass. */
-const marks = { device: 'Custom:lampfield-mark-', mailbox: 'lampfield-mark@default' }
-
-/**
- * A message with a number and no effect. Asterisk does not keep the device, and the mailbox has no
- * new messages.
- */
-export const markMessage = (event: EventPackage, number: number, eid: EntityId): StateMessage =>
-  event === 'asterisk-mwi'
-    ? { type: 'mailboxstate', uniqueid: marks.mailbox, old: number, new: 0, eid }
-    : {
-        type: 'devicestate',
-        device: `${marks.device}${number}`,
-        state: 'NOT_INUSE',
-        cachable: 0,
-        eid,
-      }
-
-/** The number of a mark, or undefined for any other message. */
-export function markOf(message: StateMessage): number | undefined {
-  if (message.type === 'mailboxstate') {
-    return message.uniqueid === marks.mailbox ? message.old : undefined
-  }
-  return message.type === 'devicestate' && message.device.startsWith(marks.device)
-    ? Number(message.device.slice(marks.device.length))
-    : undefined
+/** A device and its state, or a mailbox and its counts as `new/old`. */
+export function keyAndValueOf(message: ValueMessage): { key: string; value: string } {
+  return message.type === 'mailboxstate'
+    ? { key: message.uniqueid, value: `${message.new}/${message.old}` }
+    : { key: message.device, value: message.state }
 }
 
-/**
- * The key and the value of a message: a device and its state, or a mailbox and `new/old`. Undefined
- * if nothing of it can be kept.
- */
-export function reportOf(
-  message: Exclude<StateMessage, { type: 'refresh' }>,
-): readonly [key: string, value: string] | undefined {
-  const [key, value] =
-    message.type === 'mailboxstate'
-      ? [message.uniqueid, `${message.new}/${message.old}`]
-      : [message.device, message.state]
-  // Asterisk says of all phones but analogue ones that their state counts until the next one. This
-  // exception is its mistake.
-  const isPassing =
-    message.type === 'devicestate' && message.cachable === 0 && !/^DAHDI\/\d+$/i.test(key)
-  return isPassing || nameFault(key) !== undefined ? undefined : [key, value]
-}
+/** Whether a state is only an event. Asterisk wrongly says so of analogue phones too. */
+export const isTransient = (message: ValueMessage): boolean =>
+  message.type === 'devicestate' && message.cachable === 0 && !/^DAHDI\/\d+$/i.test(message.device)

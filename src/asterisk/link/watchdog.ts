@@ -2,11 +2,11 @@
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { MemberView } from '../../cluster/views.ts'
-import type { Identity } from './identity.ts'
-import { retryMs, type Link } from './link.ts'
 import type { Problems } from '../problems.ts'
-import { addressText, type AsteriskSettings } from '../settings.ts'
+import { addressText } from '../settings.ts'
 import type { SipSocket } from '../sip/socket.ts'
+import type { Identity } from './identity.ts'
+import { handshakeRetryMs, type Link } from './link.ts'
 import { eventPackages, type EventPackage } from './state-message.ts'
 
 /** After this silence, Asterisk is probed. */
@@ -22,14 +22,13 @@ const tickMs = 500
 /** After a longer pause between two ticks this process was stalled, so silence is no evidence. */
 const stalledMs = 2000
 /**
- * Asterisk repeats each publication within its lifetime. After so many lifetimes without one it has
+ * Asterisk repeats each publication within its lifetime. After this many lifetimes without one it has
  * lost them, and is asked again.
  */
 const lifetimesMax = 2.5
 
 export interface WatchdogOptions {
   readonly node: Node
-  readonly settings: AsteriskSettings
   readonly socket: SipSocket
   readonly links: Readonly<Record<EventPackage, Link>>
   readonly identity: Identity
@@ -39,14 +38,12 @@ export interface WatchdogOptions {
 }
 
 export class Watchdog {
-  /** Whether Asterisk answers. */
-  isConnected = false
   readonly #options: WatchdogOptions
   readonly #links: readonly Link[]
-  #heardMs = 0
-  /** When Asterisk must have published again. */
-  #dueMs = Number.POSITIVE_INFINITY
-  #tickedMs = 0
+  #asterisk: 'unknown' | 'connected' | 'gone' = 'unknown'
+  #heardAt = 0
+  #publicationDueAt = Number.POSITIVE_INFINITY
+  #tickedAt = 0
   /** Undefined while the watchdog is stopped. */
   #cancelTicks: Cancel | undefined
 
@@ -55,18 +52,14 @@ export class Watchdog {
     this.#links = Object.values(options.links)
   }
 
-  /** Whether Asterisk runs on the other server of a pair. If neither runs, both have a problem. */
-  get isStandby(): boolean {
-    const { node } = this.#options
-    const isActivePartner = ({ entity, status, facts }: MemberView): boolean =>
-      entity === node.entity && status === 'alive' && facts['asterisk'] === 'connected'
-    return !this.isConnected && node.status === 'running' && node.members().some(isActivePartner)
+  get isConnected(): boolean {
+    return this.#asterisk === 'connected'
   }
 
   start(): void {
     const { clock } = this.#options
-    this.#heardMs = clock.now()
-    this.#tickedMs = clock.now()
+    this.#heardAt = clock.now()
+    this.#tickedAt = clock.now()
     this.#cancelTicks = every(clock, tickMs, () => this.#tick())
   }
 
@@ -76,20 +69,20 @@ export class Watchdog {
   }
 
   /** Asterisk has sent a request or a response. */
-  onDatagram(): void {
+  onActivity(): void {
     const { node, problems, clock, log } = this.#options
-    this.#heardMs = clock.now()
+    this.#heardAt = clock.now()
     if (this.isConnected) return
 
-    this.isConnected = true
+    this.#asterisk = 'connected'
     node.standBy(false)
-    problems.set('silent', undefined)
+    problems.clear('no-response')
     log.info(`asterisk: connected with the Asterisk at ${this.#address}`)
   }
 
   /** Asterisk has published a state, which it will repeat within this time. */
   onPublication(lifetimeMs: number): void {
-    this.#dueMs = this.#options.clock.now() + lifetimesMax * lifetimeMs
+    this.#publicationDueAt = this.#options.clock.now() + lifetimesMax * lifetimeMs
   }
 
   get #address(): string {
@@ -98,74 +91,84 @@ export class Watchdog {
 
   #tick(): void {
     const now = this.#options.clock.now()
-    const pausedMs = now - this.#tickedMs
+    const pausedMs = now - this.#tickedAt
     const wasStalled = pausedMs > stalledMs
-    this.#tickedMs = now
-    if (wasStalled) this.#heardMs = now
+    this.#tickedAt = now
+    if (wasStalled) this.#heardAt = now
 
-    // Asterisk gives up a report that is not answered for about `hungMs`.
-    const mayHaveLostReports = now > this.#dueMs || pausedMs > hungMs
+    // Asterisk gives up a report that gets no response for about `hungMs`.
+    const mayHaveLostReports = now > this.#publicationDueAt || pausedMs > hungMs
     if (this.isConnected && mayHaveLostReports) {
-      this.#dueMs = Number.POSITIVE_INFINITY
+      this.#publicationDueAt = Number.POSITIVE_INFINITY
       for (const link of this.#links) link.catchUp()
     }
 
-    const silentMs = now - this.#heardMs
-    for (const link of this.#links) link.tick(silentMs < 2 * probeMs && !wasStalled)
-    this.#reportIfMute()
+    const silentMs = now - this.#heardAt
+    const isResponsive = silentMs < 2 * probeMs && !wasStalled
+    for (const link of this.#links) link.onTick({ isResponsive })
+    this.#checkReports()
     if (silentMs < probeMs) return
 
     this.#probe()
-    void this.#judgeSilence(silentMs)
+    if (this.#asterisk !== 'gone') void this.#judgeSilence(silentMs)
   }
 
-  #reportIfMute(): void {
+  #checkReports(): void {
     const { identity, links, problems } = this.#options
-    const isMute =
-      identity.reported === undefined && links['asterisk-devicestate'].state === 'in step'
-    const sentence =
+    if (identity.reported !== undefined || !links['asterisk-devicestate'].isInStep) {
+      return problems.clear('no-reports')
+    }
+    problems.raise(
+      'no-reports',
       `Asterisk at ${this.#address} accepts states, but reports none: ` +
-      'run "lampfield asterisk setup", which names the cause.'
-    problems.set('mute', isMute ? sentence : undefined)
+        'run "lampfield asterisk setup", which names the cause.',
+    )
   }
 
   /** A refused link sends no probes, because an Asterisk without the configuration logs each. */
   #probe(): void {
-    if (this.#options.socket.pending > 0) return
+    if (this.#options.socket.hasPendingRequests) return
     this.#links.find(({ state }) => state !== 'refused')?.probe()
   }
 
   async #judgeSilence(silentMs: number): Promise<void> {
-    const { socket, problems } = this.#options
-    const isRefused = eventPackages.some((event) => problems.has(event))
-    const timeoutMs = isRefused ? goneMs + retryMs : goneMs
-    if (problems.has('silent') || silentMs < timeoutMs) return
+    const { socket, identity, problems } = this.#options
+    const isRefused = eventPackages.some((event) => problems.has(`${event}-refused`))
+    const timeoutMs = isRefused ? goneMs + handshakeRetryMs : goneMs
+    if (silentMs < timeoutMs) return
 
-    const heardMs = this.#heardMs
+    const heardAt = this.#heardAt
     // A suspended link sends no probes, so its silence means nothing.
-    const isHung = silentMs >= hungMs && !problems.has('entity')
-    const isGone = !this.isConnected || isHung || (await socket.isPeerClosed())
+    const isHung = silentMs >= hungMs && !identity.hasConflict
+    const isGone = this.#asterisk === 'unknown' || isHung || (await socket.isPeerClosed())
 
     const isVerdictStale =
-      heardMs !== this.#heardMs || problems.has('silent') || this.#cancelTicks === undefined
+      heardAt !== this.#heardAt || this.#asterisk === 'gone' || this.#cancelTicks === undefined
     if (isGone && !isVerdictStale) this.#disconnect()
   }
 
   #disconnect(): void {
-    const { node, settings, socket, problems } = this.#options
-    this.isConnected = false
+    const { node, socket, problems } = this.#options
+    this.#asterisk = 'gone'
+    this.#publicationDueAt = Number.POSITIVE_INFINITY
     node.standBy(true)
-    this.#dueMs = Number.POSITIVE_INFINITY
 
-    for (const event of eventPackages) problems.set(event, undefined)
-    problems.set(
-      'silent',
+    for (const event of eventPackages) problems.clear(`${event}-refused`)
+    problems.raise(
+      'no-response',
       `Asterisk does not answer at ${this.#address}. If it runs, its pjsip transport has ` +
         'another address: run "lampfield asterisk setup", which asks Asterisk for it.',
     )
 
-    // An Asterisk with another port says so again when it starts.
-    socket.peer = settings.asterisk
-    for (const link of this.#links) link.lose()
+    // An Asterisk with another port publishes from it again when it starts.
+    socket.resetPeer()
+    for (const link of this.#links) link.disconnect()
   }
+}
+
+/** Whether Asterisk runs on the other server of a standby pair. */
+export function hasActivePartner(node: Node): boolean {
+  const isActivePartner = ({ entity, status, facts }: MemberView): boolean =>
+    entity === node.entity && status === 'alive' && facts['asterisk'] === 'connected'
+  return node.status === 'running' && node.members().some(isActivePartner)
 }

@@ -1,17 +1,29 @@
 /**
- * One channel of the node, as the bridge uses it. What the node does not publish or subscribe to is
- * empty here, and no error.
+ * One channel of the node: the source of desired values, and the target of changes. A channel that
+ * the node does not publish or subscribe to reads as empty.
  */
 import type { Log } from '../../cluster/environment.ts'
 import type { Node, SetOptions } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
 import type { BuiltInValues, ChannelRole, ValueOf } from '../../model/channel.ts'
+import type { EntityId } from '../../model/entity-id.ts'
 import { LampfieldError } from '../../model/error.ts'
 
-export class ClusterChannel<Name extends keyof BuiltInValues> {
+export interface ChannelWatcher<Value> {
+  /** The entry of one server has changed. Without a value, it was withdrawn. */
+  onEntry(key: string, entity: EntityId, value: Value | undefined): void
+  /** The cluster state of a key has changed. */
+  onChange(key: string, before: Value | undefined): void
+}
+
+export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInValues[Name]> {
+  /** Whether the node has had time to find the other servers, so that no entry is missing. */
+  hasJoined = false
+
   readonly #node: Node
   readonly #name: Name
   readonly #log: Log
+  readonly #closed = new AbortController()
   #roles: readonly ChannelRole[] | undefined
 
   constructor(node: Node, name: Name, log: Log) {
@@ -20,76 +32,92 @@ export class ClusterChannel<Name extends keyof BuiltInValues> {
     this.#log = log
   }
 
-  get isSubscribed(): boolean {
-    return this.#role?.subscribe === true
+  get isClosed(): boolean {
+    return this.#closed.signal.aborted
+  }
+
+  /** Calls the watcher until the channel is closed. */
+  watch(watcher: ChannelWatcher<Value>): void {
+    const { signal } = this.#closed
+    this.#node.addEventListener(
+      'entry',
+      ({ detail: { channel, key, entity, value } }) => {
+        if (channel === this.#name) watcher.onEntry(key, entity, value as Value | undefined)
+      },
+      { signal },
+    )
+    this.#node.addEventListener(
+      'change',
+      ({ detail: { channel, key, before } }) => {
+        if (channel === this.#name) watcher.onChange(key, before as Value | undefined)
+      },
+      { signal },
+    )
+  }
+
+  close(): void {
+    this.#closed.abort()
   }
 
   /** The cluster state of a key. */
-  get(key: string): BuiltInValues[Name] | undefined {
-    return this.isSubscribed
-      ? (this.#node.get(this.#name, key) as BuiltInValues[Name] | undefined)
-      : undefined
+  get(key: string): Value | undefined {
+    if (!this.#can('subscribe')) return undefined
+    return this.#node.get(this.#name, key) as Value | undefined
   }
 
   /** What this node publishes for a key. */
-  own(key: string): BuiltInValues[Name] | undefined {
-    return this.#role?.publish === true
-      ? (this.#node.own(this.#name, key) as BuiltInValues[Name] | undefined)
-      : undefined
+  own(key: string): Value | undefined {
+    if (!this.#can('publish')) return undefined
+    return this.#node.own(this.#name, key) as Value | undefined
   }
 
   keys(): Iterable<string> {
-    return this.isSubscribed ? this.#node.snapshot(this.#name).keys() : []
+    if (!this.#can('subscribe')) return []
+    return this.#node.snapshot(this.#name).keys()
   }
 
-  entries(): Iterable<EntryView<BuiltInValues[Name]>> {
-    return this.isSubscribed
-      ? (this.#node.entries(this.#name) as Iterable<EntryView<BuiltInValues[Name]>>)
-      : []
+  entries(): Iterable<EntryView<Value>> {
+    if (!this.#can('subscribe')) return []
+    return this.#node.entries(this.#name) as Iterable<EntryView<Value>>
   }
 
   /** The time of the newest entry of a key. */
   timeOf(key: string): number | undefined {
-    const times = this.isSubscribed
-      ? this.#node.explain(this.#name, key).entries.map(({ time }) => time)
-      : []
+    if (!this.#can('subscribe')) return undefined
+    const times = this.#node.explain(this.#name, key).entries.map(({ time }) => time)
     return times.length === 0 ? undefined : Math.max(...times)
   }
 
   /** Whether a lasting key was unset, and not merely never set. */
-  isUnset(key: string): boolean {
-    return (
-      this.isSubscribed &&
-      this.get(key) === undefined &&
-      this.#node.explain(this.#name, key).setBy !== undefined
-    )
+  hasTombstone(key: string): boolean {
+    if (!this.#can('subscribe') || this.get(key) !== undefined) return false
+    return this.#node.explain(this.#name, key).setBy !== undefined
   }
 
   /**
-   * Publishes a value, or withdraws it with undefined. With a time, it replaces no entry of this
-   * node if the key has a later one.
+   * Publishes a value, or withdraws it with undefined. A backdated value does not replace the entry
+   * of this node if the key has a later one.
    */
-  publish(key: string, value: BuiltInValues[Name] | undefined, options: SetOptions = {}): void {
-    if (
-      options.time !== undefined &&
-      this.own(key) !== undefined &&
-      options.time < (this.timeOf(key) ?? 0)
-    ) {
-      return
-    }
-    const work =
+  publish(key: string, value: Value | undefined, options: SetOptions = {}): void {
+    if (options.time !== undefined && this.#isOutdated(key, options.time)) return
+
+    const write =
       value === undefined
         ? this.#node.unset(this.#name, key)
         : this.#node.set(this.#name, key, value as ValueOf<Name>, options)
-    work.catch((error: unknown) => {
+    write.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error
       // The node itself has alarms for a full cluster and a full disk.
       this.#log.debug(`asterisk: ${error.message}`)
     })
   }
 
-  get #role(): ChannelRole | undefined {
+  #isOutdated(key: string, time: number): boolean {
+    return this.own(key) !== undefined && time < (this.timeOf(key) ?? 0)
+  }
+
+  #can(role: 'publish' | 'subscribe'): boolean {
     this.#roles ??= this.#node.channels()
-    return this.#roles.find(({ channel }) => channel === this.#name)
+    return this.#roles.some((each) => each.channel === this.#name && each[role])
   }
 }

@@ -1,68 +1,98 @@
-/**
- * What a node knows of the values in its Asterisk, also over a restart of the node: reports are
- * judged against it.
- */
+/** What a node knows of each key in its Asterisk. It survives a restart of the node. */
 import type { Journal } from '../storage/journal.ts'
-import type { Known } from './report.ts'
 
-const nothing: Known = { told: [] }
+export interface KeyRecord<Value extends string = string> {
+  /** The value of the last report. */
+  readonly observed?: Value | undefined
+  /**
+   * Values that Asterisk can still report although no phone or program sets them, mostly because
+   * the node has sent them. The newest is last.
+   */
+  readonly unacknowledged: readonly Value[]
+  /** Of an AstDB key: recent values, to which a crash of Asterisk can revert it. */
+  readonly unsaved?: readonly Value[] | undefined
+  /** The time of the cluster's newest entry when Asterisk last agreed with it. */
+  readonly syncedTime?: number | undefined
+}
 
-export class Mirror {
-  readonly #known = new Map<string, Known>()
+/** A record in the journal. All releases read and write these field names. */
+interface StoredRecord<Value> {
+  readonly held: Value | undefined
+  readonly told: readonly Value[]
+  readonly unsaved: readonly Value[] | undefined
+  readonly time: number | undefined
+}
+
+const unknownKey: KeyRecord<never> = { unacknowledged: [] }
+
+export class Ledger<Value extends string = string> {
+  readonly #records = new Map<string, KeyRecord<Value>>()
   readonly #journal: Journal
-  readonly #isKept: (key: string) => boolean
+  readonly #isPersistent: (key: string) => boolean
 
-  /** `isKept` chooses the keys that go into the journal. */
-  constructor(journal: Journal, isKept: (key: string) => boolean = () => true) {
+  constructor(journal: Journal, isPersistent: (key: string) => boolean = () => true) {
     this.#journal = journal
-    this.#isKept = isKept
+    this.#isPersistent = isPersistent
   }
 
-  async load(): Promise<void> {
-    await this.#journal.load()
-    for (const key of this.#journal.names()) {
-      const known = parse(this.#journal.get(key)!)
-      if (known !== undefined) this.#known.set(key, known)
+  /** Reads the loaded journal. The first report of a key with a damaged record has unknown age. */
+  restore(): void {
+    for (const [key, json] of this.#journal.entries()) {
+      const record = decode<Value>(json)
+      if (record !== undefined) this.#records.set(key, record)
     }
   }
 
   keys(): string[] {
-    return [...this.#known.keys()]
+    return [...this.#records.keys()]
   }
 
-  get(key: string): Known {
-    return this.#known.get(key) ?? nothing
+  get(key: string): KeyRecord<Value> {
+    return this.#records.get(key) ?? unknownKey
   }
 
-  /** The value that Asterisk will have when it has taken all that it was told. */
-  expected(key: string): string | undefined {
-    const { held, told } = this.get(key)
-    return told.at(-1) ?? held
-  }
+  update(key: string, change: Partial<KeyRecord<Value>>): void {
+    const record = { ...this.get(key), ...change }
+    if (isEmpty(record)) {
+      this.#records.delete(key)
+      this.#journal.delete(key)
+      return
+    }
 
-  update(key: string, change: Partial<Known>): void {
-    const known = { ...this.get(key), ...change }
-    const isEmpty = known.held === undefined && known.told.length === 0 && known.time === undefined
-    if (isEmpty) this.#known.delete(key)
-    else this.#known.set(key, known)
-    if (!isEmpty && this.#isKept(key)) this.#journal.set(key, JSON.stringify(known))
+    this.#records.set(key, record)
+    if (this.#isPersistent(key)) this.#journal.set(key, encode(record))
     else this.#journal.delete(key)
   }
 
-  /** Notes a value that goes to Asterisk. */
-  tell(key: string, value: string): void {
-    this.update(key, { told: [...this.get(key).told.filter((each) => each !== value), value] })
+  /** Records a value as unacknowledged. Returns the list to pass to `acknowledge`. */
+  expectEcho(key: string, value: Value): readonly Value[] {
+    const earlier = this.get(key).unacknowledged.filter((each) => each !== value)
+    const unacknowledged = [...earlier, value]
+    this.update(key, { unacknowledged })
+    return unacknowledged
+  }
+
+  /** Clears the unacknowledged values, unless they have changed since. Returns whether it did. */
+  acknowledge(key: string, expected: readonly Value[]): boolean {
+    if (this.get(key).unacknowledged !== expected) return false
+    this.update(key, { unacknowledged: [] })
+    return true
   }
 }
 
-/**
- * Undefined for a damaged line. The node then knows nothing of the key, and takes its first report
- * for an old one.
- */
-function parse(text: string): Known | undefined {
+const isEmpty = ({ observed, unacknowledged, syncedTime }: KeyRecord): boolean =>
+  observed === undefined && unacknowledged.length === 0 && syncedTime === undefined
+
+function encode({ observed, unacknowledged, unsaved, syncedTime }: KeyRecord): string {
+  const stored = { told: unacknowledged, held: observed, unsaved, time: syncedTime }
+  return JSON.stringify(stored satisfies StoredRecord<string>)
+}
+
+function decode<Value extends string>(json: string): KeyRecord<Value> | undefined {
   try {
-    const known = JSON.parse(text) as Known
-    return Array.isArray(known.told) ? known : undefined
+    const { held, told, unsaved, time } = JSON.parse(json) as StoredRecord<Value>
+    if (!Array.isArray(told)) return undefined
+    return { observed: held, unacknowledged: told, unsaved, syncedTime: time }
   } catch {
     return undefined
   }

@@ -1,77 +1,69 @@
 /**
- * What a report of Asterisk means. Asterisk says what a value is, and never who set it or when, so
- * this is decided here and nowhere else.
+ * What a report of Asterisk means, as a pure function. Asterisk says what a value is, but never who
+ * set it or when. `src/asterisk/README.md` has the rules as a table, whose rows are cited here.
  */
+import type { Log } from '../../cluster/environment.ts'
+import type { KeyRecord } from './ledger.ts'
 
-/**
- * The state of the link with Asterisk.
- *
- * - `absent`: it does not answer.
- * - `refused`: it answers, and does not accept this node.
- * - `starting`: it has just started, and reports what it found on its disk.
- * - `catching up`: it reports what has happened while this node did not listen, and then all that
- *   it has.
- * - `in step`: it reports each value when it is set.
- */
-export type LinkState = (typeof linkStates)[number]
-export const linkStates = ['absent', 'refused', 'starting', 'catching up', 'in step'] as const
-
-/**
- * The value that Asterisk has for one key. Until the link is in step, all reports of a key are
- * merged into one.
- */
+/** The value that Asterisk has for one key. */
 export interface Report {
   readonly value: string
-  /** Of merged reports: the value of the first one. */
+  /** Whether Asterisk has set the value just now. Otherwise the node learns of it late. */
+  readonly isLive: boolean
+  /** The late reports of a key are merged into one. This is the value of the first. */
   readonly first?: string
-  readonly link: LinkState
-  /** Asterisk read the value from a storage that other servers change too. */
-  readonly isShared?: boolean
   /** Of a value that a poll has found: the wall time at which the key still had its old value. */
   readonly notBeforeMs?: number | undefined
-}
-
-/** What a node knows of one key in its Asterisk. */
-export interface Known {
-  /** The value of the last report. */
-  readonly held?: string | undefined
-  /**
-   * Values that Asterisk can still report although no phone or program sets them, mostly because
-   * the node has told them. The newest one is last.
-   */
-  readonly told: readonly string[]
-  /**
-   * Of a key in Asterisk's database: values that it had so lately that its disk can still have
-   * them.
-   */
-  readonly unsaved?: readonly string[] | undefined
-  /** The time of the newest entry in the cluster, when Asterisk last had its value. */
-  readonly time?: number | undefined
+  /** Asterisk has read the value from a storage that other servers change too. */
+  readonly isFromSharedStorage?: boolean
 }
 
 /**
  * A change was made by a person or a program. A repetition is an old value, and an echo is one that
- * came from this node.
+ * came from this node. Only a change may replace a value that another server has set.
  */
-export type Verdict = 'change' | 'repetition' | 'echo'
+export type Verdict =
+  | { readonly kind: 'change'; readonly rule: 'differs' | 'shared-storage' | 'missed' }
+  | { readonly kind: 'repetition'; readonly rule: 'unchanged' | 'unknown-age' }
+  | { readonly kind: 'echo'; readonly rule: 'unacknowledged' }
 
-/** Only a change may replace a value that another server has set. */
-export function judge(
-  { value, first, link, isShared = false }: Report,
-  { held, told }: Known,
-): Verdict {
-  if (told.includes(value)) return 'echo'
-  if (link === 'in step') return value !== held || isShared ? 'change' : 'repetition'
-  // Of a key that the node knows nothing about, the first value can have any age.
-  return value === (held ?? first) ? 'repetition' : 'change'
+export function verdictOf(report: Report, { observed, unacknowledged }: KeyRecord): Verdict {
+  const { value, first, isLive, isFromSharedStorage = false } = report
+
+  // Row 1
+  if (unacknowledged.includes(value)) return { kind: 'echo', rule: 'unacknowledged' }
+  // Row 2
+  if (isLive && value !== observed) return { kind: 'change', rule: 'differs' }
+  // Row 3
+  if (isLive && isFromSharedStorage) return { kind: 'change', rule: 'shared-storage' }
+  // Row 4
+  if (value === observed) return { kind: 'repetition', rule: 'unchanged' }
+  // Row 5
+  if (observed === undefined && value === first) return { kind: 'repetition', rule: 'unknown-age' }
+  // Row 6
+  return { kind: 'change', rule: 'missed' }
 }
 
 /**
- * The time of a change for the cluster, or undefined for the present. Of a change that the node
- * missed, it knows only that it followed the entry that Asterisk had. So it replaces this entry,
- * and none that was written since the node last read the key.
+ * The time of a change for the cluster, or undefined for the present. A change that is discovered
+ * late gets the earliest time at which it can have happened, so that it does not beat a later one:
+ *
+ * 1. 104 forwards to 102 on both servers.
+ * 2. She forwards to 202 on B. The lamp stays on, so Asterisk reports nothing.
+ * 3. She cancels the forwarding on A.
+ * 4. B wants to write that, and finds 202. It dates 202 just after step 1, and step 3 wins.
  */
-export const timeOf = (
-  { link, notBeforeMs = 0 }: Report,
-  { time = 0 }: Known,
-): number | undefined => (link === 'in step' ? undefined : Math.max(time + 1, notBeforeMs))
+export function timeOfChange(report: Report, { syncedTime = 0 }: KeyRecord): number | undefined {
+  return report.isLive ? undefined : Math.max(syncedTime + 1, report.notBeforeMs ?? 0)
+}
+
+/** A report that gets no verdict. */
+interface Ignored {
+  readonly kind: 'ignored'
+  readonly rule: 'filtered' | 'not-cachable' | 'invalid' | 'superseded'
+}
+
+/** Logs which rule has decided on a report. */
+export function logReport(log: Log, key: string, value: string, result: Verdict | Ignored): void {
+  log.debug(`asterisk: report ${key} = "${value}": ${result.kind} (${result.rule})`)
+}

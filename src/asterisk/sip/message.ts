@@ -1,7 +1,6 @@
 /** Reads and writes SIP messages (RFC 3261), as far as publications need them. */
-import { createHash, randomUUID } from 'node:crypto'
+import { randomUUID } from 'node:crypto'
 import { invalid } from '../../model/error.ts'
-import type { Credentials } from '../settings.ts'
 
 /** Names are complete and in lower case. */
 export type SipHeaders = readonly (readonly [name: string, value: string])[]
@@ -34,8 +33,8 @@ const shortNames: Readonly<Record<string, string>> = {
   v: 'via',
 }
 
-/** A response repeats these headers of its request. */
-const repeated = ['via', 'from', 'to', 'call-id', 'cseq']
+/** Each message has these headers, and a response copies them from its request. */
+const mandatory = ['via', 'from', 'to', 'call-id', 'cseq']
 
 const reasons: Readonly<Record<number, string>> = {
   200: 'OK',
@@ -49,36 +48,49 @@ export const headerOf = (
   name: string,
 ): string | undefined => headers.find(([known]) => known === name)?.[1]
 
+export const isSuccess = ({ status }: SipResponse): boolean => status >= 200 && status < 300
+
+export const challengeOf = (response: SipResponse): string | undefined =>
+  response.status === 401 ? headerOf(response, 'www-authenticate') : undefined
+
+/** Whether a request begins a publication (RFC 3903, 4.2). Asterisk does so when it starts. */
+export const isInitialPublish = (request: SipRequest): boolean =>
+  request.method === 'PUBLISH' && headerOf(request, 'sip-if-match') === undefined
+
 /** Reads one datagram. Throws an `invalid-argument` error that says what is wrong with it. */
 export function parseSip(data: Buffer): SipRequest | SipResponse {
   if (data.length > messageMaxBytes) {
     throw invalid(`a SIP message has ${data.length} bytes: at most ${messageMaxBytes} are read`)
   }
-  const end = data.indexOf('\r\n\r\n')
-  if (end < 0) throw invalid('a SIP message has no empty line after its headers')
-  const [first = '', ...lines] = data
-    .toString('utf8', 0, end)
-    .replaceAll(/\r\n[ \t]+/g, ' ')
-    .split('\r\n')
+  const headEnd = data.indexOf('\r\n\r\n')
+  if (headEnd < 0) throw invalid('a SIP message has no empty line after its headers')
+
+  const unfolded = data.toString('utf8', 0, headEnd).replaceAll(/\r\n[ \t]+/g, ' ')
+  const [startLine = '', ...lines] = unfolded.split('\r\n')
   const headers = lines.map(parseHeader)
-  for (const name of repeated) {
-    if (headerOf({ headers }, name) === undefined) {
-      throw invalid(`a SIP message has no ${name} header`)
-    }
-  }
-  const rest = data.subarray(end + 4)
-  const length = headerOf({ headers }, 'content-length') ?? String(rest.length)
-  if (!/^\d+$/.test(length) || Number(length) > rest.length) {
+  const missing = mandatory.find((name) => headerOf({ headers }, name) === undefined)
+  if (missing !== undefined) throw invalid(`a SIP message has no ${missing} header`)
+
+  const body = parseBody(data.subarray(headEnd + 4), headers)
+
+  const [, method, uri] = /^([A-Z]+) (\S+) SIP\/2\.0$/.exec(startLine) ?? []
+  if (method !== undefined && uri !== undefined) return { method, uri, headers, body }
+
+  const [, status, reason = ''] = /^SIP\/2\.0 ([1-6]\d\d) ?(.*)$/.exec(startLine) ?? []
+  if (status !== undefined) return { status: Number(status), reason, headers, body }
+
+  throw invalid(`a SIP message begins with "${startLine.slice(0, 40)}"`)
+}
+
+function parseBody(data: Buffer, headers: SipHeaders): string {
+  const length = headerOf({ headers }, 'content-length') ?? String(data.length)
+  if (!/^\d+$/.test(length) || Number(length) > data.length) {
     throw invalid(
-      `a SIP message has the Content-Length "${length.slice(0, 20)}" and a body of ${rest.length} bytes`,
+      `a SIP message has the Content-Length "${length.slice(0, 20)}" ` +
+        `and a body of ${data.length} bytes`,
     )
   }
-  const body = rest.toString('utf8', 0, Number(length))
-  const [, method, uri] = /^([A-Z]+) (\S+) SIP\/2\.0$/.exec(first) ?? []
-  if (method !== undefined && uri !== undefined) return { method, uri, headers, body }
-  const [, status, reason = ''] = /^SIP\/2\.0 ([1-6]\d\d) ?(.*)$/.exec(first) ?? []
-  if (status !== undefined) return { status: Number(status), reason, headers, body }
-  throw invalid(`a SIP message begins with "${first.slice(0, 40)}"`)
+  return data.toString('utf8', 0, Number(length))
 }
 
 function parseHeader(line: string): readonly [string, string] {
@@ -96,9 +108,7 @@ export function formatSip(start: string, headers: SipHeaders, body = ''): string
   return `${start}\r\n${lines}content-length: ${Buffer.byteLength(body)}\r\n\r\n${body}`
 }
 
-/**
- * The response to a request that came from this address. It tells the address in Via (RFC 3581).
- */
+/** The response to a request from this address, which it adds to Via (RFC 3581). */
 export function formatResponse(
   request: SipRequest,
   status: number,
@@ -107,59 +117,13 @@ export function formatResponse(
   port: number,
 ): string {
   const copied = request.headers
-    .filter(([name]) => repeated.includes(name))
+    .filter(([name]) => mandatory.includes(name))
     .map(([name, value]): readonly [string, string] => {
       if (name === 'via') {
         return [name, value.replace(/;rport(?=;|$)/, `;received=${host};rport=${port}`)]
       }
-      return [
-        name,
-        name === 'to' && !value.includes(';tag=') ? `${value};tag=${randomUUID()}` : value,
-      ]
+      if (name === 'to' && !value.includes(';tag=')) return [name, `${value};tag=${randomUUID()}`]
+      return [name, value]
     })
   return formatSip(`SIP/2.0 ${status} ${reasons[status] ?? ''}`, [...copied, ...headers])
-}
-
-/**
- * The Authorization header that answers a challenge (RFC 7616). `uses` counts the requests that
- * used the challenge. Returns undefined for a challenge of another kind than Asterisk's.
- */
-export function authorize(
-  challenge: string,
-  uses: number,
-  method: string,
-  uri: string,
-  { username, password }: Credentials,
-  cnonce: string = randomUUID(),
-): string | undefined {
-  const field = (name: string): string | undefined =>
-    new RegExp(`\\b${name}\\s*=\\s*"?([^",]+)`, 'i').exec(challenge)?.[1]
-  const realm = field('realm')
-  const nonce = field('nonce')
-  const opaque = field('opaque')
-  const algorithm = field('algorithm') ?? 'MD5'
-  const hash = { MD5: 'md5', 'SHA-256': 'sha256' }[algorithm.toUpperCase()]
-  if (
-    !/^digest /i.test(challenge) ||
-    realm === undefined ||
-    nonce === undefined ||
-    hash === undefined
-  ) {
-    return undefined
-  }
-  const digest = (...parts: readonly string[]): string =>
-    createHash(hash).update(parts.join(':')).digest('hex')
-  const count = uses.toString(16).padStart(8, '0')
-  const response = digest(
-    digest(username, realm, password),
-    nonce,
-    count,
-    cnonce,
-    'auth',
-    digest(method, uri),
-  )
-  return (
-    `Digest username="${username}", realm="${realm}", nonce="${nonce}", uri="${uri}", response="${response}", algorithm=${algorithm}, ` +
-    `qop=auth, nc=${count}, cnonce="${cnonce}"${opaque === undefined ? '' : `, opaque="${opaque}"`}`
-  )
 }

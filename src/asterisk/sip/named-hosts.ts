@@ -19,10 +19,10 @@ const addressOf = async (host: string): Promise<string> =>
  * first network, which can be another one.
  */
 function addressTowards(peer: string, named: string): string {
-  const cards = Object.values(networkCards()).flatMap((infos = []) =>
+  const interfaces = Object.values(networkCards()).flatMap((infos = []) =>
     infos.filter(({ family }) => family === 'IPv4'),
   )
-  const near = cards.flatMap(({ address, cidr }) => {
+  const near = interfaces.flatMap(({ address, cidr }) => {
     const network = new BlockList()
     network.addSubnet(address, Number(cidr?.split('/')[1] ?? 32))
     return network.check(peer) ? [address] : []
@@ -43,17 +43,21 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
     )
   }
   return {
-    async bind({ host: own, port }, receive, failed) {
+    async bind({ host: own, port }, onDatagram, onError) {
       const bind = (host: string): Promise<UdpSocket> =>
         udp.bind(
           { host, port },
-          (data, from) => receive(data, from.host === peerAddress ? { ...from, host: peer } : from),
-          failed,
+          (data, from) =>
+            onDatagram(data, from.host === peerAddress ? { ...from, host: peer } : from),
+          onError,
         )
-      const named = (ownAddress = await addressOf(own))
+
+      const named = await addressOf(own)
+      ownAddress = named
       let socket = await bind(named)
       let isOpen = true
       let cancel: Cancel = () => {}
+
       const moveTo = async (host: string): Promise<void> => {
         const next = await bind(host)
         if (!isOpen) return next.close()
@@ -61,15 +65,17 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
         socket = next
         ownAddress = host
       }
+
       const follow = async (): Promise<void> => {
         await refresh()
         const wanted =
           isIP(own) > 0 || peerAddress === undefined
             ? ownAddress
             : addressTowards(peerAddress, named)
-        if (wanted !== ownAddress) await moveTo(wanted).catch(failed)
+        if (wanted !== ownAddress) await moveTo(wanted).catch(onError)
         if (isOpen && isIP(peer) === 0) cancel = clock.after(lookupMs, () => void follow())
       }
+
       await follow()
       return {
         send(text, to) {

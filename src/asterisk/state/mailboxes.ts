@@ -1,247 +1,257 @@
 /**
- * Exchanges mailboxes between Asterisk and the cluster. Asterisk has one place for each mailbox,
- * which it shares with all servers, and the newest change of all servers belongs there.
+ * The reconciler of mailboxes. Asterisk caches one count for each mailbox, whichever server it came
+ * from, and its MWI lamp shows that. So a mailbox has two observed values: what Asterisk last
+ * counted in its storage (the ledger), and what it has in its cache.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
+import type { Link } from '../link/link.ts'
+import { foreignEntity } from '../link/state-message.ts'
+import { actionOf, seedTime } from '../reconciler/action.ts'
 import { ClusterChannel } from '../reconciler/cluster-channel.ts'
-import type { Journal } from '../storage/journal.ts'
-import type { Exchange, Link } from '../link/link.ts'
-import { Mirror } from '../reconciler/ledger.ts'
-import { judge, timeOf, type Known, type Report } from '../reconciler/report.ts'
+import type { KeyRecord, Ledger } from '../reconciler/ledger.ts'
+import type { Reconciler } from '../reconciler/reconciler.ts'
+import {
+  logReport,
+  timeOfChange,
+  verdictOf,
+  type Report,
+  type Verdict,
+} from '../reconciler/report.ts'
 import type { AsteriskSettings } from '../settings.ts'
-import { otherEntity } from '../link/state-message.ts'
+import { StorageGuesser } from './storage-guesser.ts'
 
-/** `voicemail reload` reports all mailboxes within this time. */
-const reloadMs = 250
-
-/**
- * A report that arrives within this time after Asterisk has accepted a mailbox can be the older of
- * the two.
- */
+/** A report that arrives this soon after Asterisk has accepted a count can be the older one. */
 const crossingMs = 5000
 
 const empty = '0/0'
 
+/** The count in Asterisk's cache, and how it got there. */
+type Cached =
+  | { readonly kind: 'reported'; readonly value: string }
+  | { readonly kind: 'sent'; readonly value: string }
+  | { readonly kind: 'delivered'; readonly value: string; readonly at: number }
+
 export interface MailboxesOptions {
   readonly node: Node
   readonly settings: AsteriskSettings
+  readonly link: Link
+  readonly ledger: Ledger
   readonly clock: Clock
   readonly log: Log
-  readonly link: Link
-  /** Keeps what Asterisk last counted in its own storage. */
-  readonly counted: Journal
 }
 
-export class Mailboxes implements Exchange {
+export class Mailboxes implements Reconciler {
   readonly #options: MailboxesOptions
   readonly #cluster: ClusterChannel<'mwi'>
-  readonly #mirror: Mirror
-  /**
-   * What Asterisk shows, as far as this is certain, and when it accepted this from the node.
-   * Infinity while that is on its way.
-   */
-  readonly #shown = new Map<string, { readonly value: string; toldMs?: number }>()
-  /** Reports of a moment ago with the counts that their mailboxes had. */
-  #unchanged = new Map<string, Report>()
-  readonly #listening = new AbortController()
-  #isSettled = false
+  readonly #ledger: Ledger
+  readonly #guesser: StorageGuesser
+  /** A mailbox is missing while its cached count is uncertain. */
+  readonly #cache = new Map<string, Cached>()
 
   constructor(options: MailboxesOptions) {
     this.#options = options
     this.#cluster = new ClusterChannel(options.node, 'mwi', options.log)
-    this.#mirror = new Mirror(options.counted)
+    this.#ledger = options.ledger
+    this.#guesser = new StorageGuesser(options.clock)
   }
 
-  async load(): Promise<void> {
-    await this.#mirror.load()
+  restore(): void {
+    this.#ledger.restore()
   }
 
-  /** The node runs. */
   start(): void {
-    const { node } = this.#options
-    const { signal } = this.#listening
-    node.addEventListener(
-      'change',
-      ({ detail }) =>
-        detail.channel === 'mwi' && this.#tell(detail.key, detail.before !== undefined),
-      {
-        signal,
-      },
-    )
-    node.addEventListener(
-      'entry',
-      ({ detail }) => detail.channel === 'mwi' && this.#noteEntry(detail.key),
-      { signal },
-    )
-  }
-
-  /** The node has had time to find the others, so no server has a message that is not known. */
-  settle(): void {
-    this.#isSettled = true
-    this.#tellAll()
-  }
-
-  stop(): void {
-    this.#listening.abort()
-  }
-
-  // From Asterisk
-
-  restarted(): void {
-    this.#shown.clear()
-  }
-
-  accepted(): void {
-    for (const [mailbox, { toldMs }] of this.#shown) {
-      if (toldMs !== undefined) this.#shown.delete(mailbox)
-    }
-    this.#tellAll()
-  }
-
-  /** Asterisk leaves out the mailboxes that another server reported last, so none is withdrawn. */
-  caughtUp(): void {
-    for (const mailbox of this.#mirror.keys()) this.#mirror.update(mailbox, { told: [] })
-    this.#tellAll()
-  }
-
-  /** Messages outlive their server. */
-  lost(): void {
-    this.#unchanged.clear()
-  }
-
-  reported(mailbox: string, report: Report): void {
-    const { mailboxesIn, mailboxStorage = 'auto' } = this.#options.settings
-    if (mailboxesIn?.test(mailbox) === false) return
-    this.#unchanged.delete(mailbox)
-    const isUnchanged = report.link === 'in step' && report.value === this.#known(mailbox).held
-    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.own(mailbox) !== undefined) {
-      this.#guess(mailbox, report)
-    } else this.#take(mailbox, { ...report, isShared: mailboxStorage !== 'separate' })
-  }
-
-  /**
-   * One mailbox with the same counts suggests shared storage: another server reported a message in
-   * between, and it was deleted here. Several at once come from `voicemail reload`. One mailbox can
-   * have several names, `100@default` and `100@device`.
-   */
-  #guess(mailbox: string, report: Report): void {
-    this.#unchanged.set(mailbox, report)
-    if (this.#unchanged.size > 1) return
-    this.#options.clock.after(reloadMs, () => {
-      const reports = this.#unchanged
-      this.#unchanged = new Map()
-      if (this.#listening.signal.aborted) return
-      const isShared =
-        new Set([...reports].map(([name, { value }]) => `${name.split('@')[0]} ${value}`)).size ===
-        1
-      for (const [name, same] of reports) this.#take(name, { ...same, isShared })
+    this.#cluster.watch({
+      onEntry: (mailbox) => this.#markSynced(mailbox),
+      onChange: (mailbox, before) => this.#reconcile(mailbox, { isReplaced: before !== undefined }),
     })
   }
 
-  #take(mailbox: string, report: Report): void {
-    const { value } = report
-    const counts = countsOf(value)
-    const known = this.#known(mailbox)
-    const verdict = judge(report, known)
-    const isChange = verdict === 'change'
-    const { toldMs = Number.NEGATIVE_INFINITY } = this.#shown.get(mailbox) ?? {}
-    const mayHaveCrossed =
-      report.link === 'in step'
-        ? this.#options.clock.now() - toldMs < crossingMs
-        : isChange && known.time !== undefined
-    if (mayHaveCrossed) this.#shown.delete(mailbox)
-    else this.#shown.set(mailbox, { value })
-    if (verdict !== 'echo') this.#mirror.update(mailbox, { held: value })
-    // A message that waits on this server alone must be seen, whenever it came. A new server
-    // without one switches off no lamp of others.
-    const waitsHere = counts.newMessages > 0 && this.#options.settings.mailboxStorage !== 'shared'
-    const isNow = isChange && (waitsHere || report.link === 'in step')
-    const isSaid = value === known.held && value === textOf(this.#cluster.get(mailbox))
-    if (isNow && !isSaid) this.#cluster.publish(mailbox, counts)
-    else if (isChange && !isNow && known.time !== undefined) {
-      this.#cluster.publish(mailbox, counts, { time: timeOf(report, known) })
-    } else if (this.#cluster.own(mailbox) === undefined) {
-      this.#cluster.publish(mailbox, counts, { time: 0 })
-    }
-    this.#tell(mailbox)
+  onJoined(): void {
+    this.#cluster.hasJoined = true
+    this.#reconcileAll()
   }
 
-  /**
-   * A mailbox that is new or was withdrawn counts as empty. Earlier releases kept nothing but the
-   * entry.
-   */
-  #known(mailbox: string): Known {
-    const own = textOf(this.#cluster.own(mailbox))
-    const known = this.#mirror.get(mailbox)
-    if (known.held === undefined) {
-      return {
-        ...known,
-        held: own ?? empty,
-        time: own === undefined ? undefined : this.#cluster.timeOf(mailbox),
+  stop(): void {
+    this.#cluster.close()
+    this.#guesser.discardAll()
+  }
+
+  // From Asterisk to the cluster
+
+  onAsteriskRestart(): void {
+    this.#cache.clear()
+  }
+
+  onAsteriskReady(): void {
+    for (const [mailbox, { kind }] of this.#cache) {
+      if (kind !== 'reported') this.#cache.delete(mailbox)
+    }
+    this.#reconcileAll()
+  }
+
+  /** Asterisk leaves out the mailboxes that another server reported last, so none is withdrawn. */
+  onCaughtUp(): void {
+    for (const mailbox of this.#ledger.keys()) this.#ledger.update(mailbox, { unacknowledged: [] })
+    this.#reconcileAll()
+  }
+
+  /** Messages outlive their server, so no mailbox is withdrawn. */
+  onAsteriskLost(): void {
+    this.#guesser.discardAll()
+  }
+
+  onReport(mailbox: string, report: Report): void {
+    const { settings, log } = this.#options
+    const { mailboxesIn, mailboxStorage = 'auto' } = settings
+    if (mailboxesIn?.test(mailbox) === false) {
+      return logReport(log, mailbox, report.value, { kind: 'ignored', rule: 'filtered' })
+    }
+
+    this.#guesser.discard(mailbox)
+    const isUnchanged = report.isLive && report.value === this.#recordOf(mailbox).observed
+    if (mailboxStorage === 'auto' && isUnchanged && this.#cluster.own(mailbox) !== undefined) {
+      this.#guesser.delay(mailbox, report, (name, guessed) => this.#accept(name, guessed))
+    } else {
+      this.#accept(mailbox, { ...report, isFromSharedStorage: mailboxStorage !== 'separate' })
+    }
+  }
+
+  #accept(mailbox: string, report: Report): void {
+    const { value, isLive } = report
+    const before = this.#recordOf(mailbox)
+    const verdict = verdictOf(report, before)
+    logReport(this.#options.log, mailbox, value, verdict)
+
+    // If the report has crossed a count from the node, the cache can have either.
+    const mayHaveCrossed = isLive
+      ? this.#wasJustSent(mailbox)
+      : verdict.kind === 'change' && before.syncedTime !== undefined
+    if (mayHaveCrossed) this.#cache.delete(mailbox)
+    else this.#cache.set(mailbox, { kind: 'reported', value })
+
+    if (verdict.kind !== 'echo') this.#ledger.update(mailbox, { observed: value })
+    this.#publish(mailbox, report, verdict, before)
+    this.#reconcile(mailbox)
+  }
+
+  #publish(mailbox: string, report: Report, verdict: Verdict, before: KeyRecord): void {
+    const { value, isLive } = report
+    const counts = parseCounts(value)
+
+    if (verdict.kind === 'change') {
+      // A message that waits only on this server must light the lamp, whenever it was left.
+      const waitsHere = counts.newMessages > 0 && this.#options.settings.mailboxStorage !== 'shared'
+      if (isLive || waitsHere) {
+        const isNews = value !== before.observed || value !== this.#clusterValue(mailbox)
+        if (isNews) return this.#cluster.publish(mailbox, counts)
+      } else if (before.syncedTime !== undefined) {
+        return this.#cluster.publish(mailbox, counts, { time: timeOfChange(report, before) })
       }
     }
-    return this.#cluster.isUnset(mailbox) ? { told: [], held: empty } : known
+
+    // The empty spool of a new server must not turn off the lamps of the others.
+    if (this.#cluster.own(mailbox) === undefined) {
+      this.#cluster.publish(mailbox, counts, { time: seedTime })
+    }
   }
 
-  // To Asterisk
+  /** A new or withdrawn mailbox is empty. Releases without a ledger have left only the entry. */
+  #recordOf(mailbox: string): KeyRecord {
+    const record = this.#ledger.get(mailbox)
+    if (record.observed !== undefined) {
+      return this.#cluster.hasTombstone(mailbox) ? { observed: empty, unacknowledged: [] } : record
+    }
 
-  #tellAll(): void {
-    for (const mailbox of this.#cluster.keys()) this.#tell(mailbox)
+    const { unacknowledged } = record
+    const own = this.#cluster.own(mailbox)
+    if (own === undefined) return { observed: empty, unacknowledged }
+    return {
+      observed: formatCounts(own),
+      unacknowledged,
+      syncedTime: this.#cluster.timeOf(mailbox),
+    }
   }
 
-  /**
-   * Tells Asterisk the newest counts if it shows others. `isChange`: they replaced some that were
-   * known.
-   */
-  #tell(mailbox: string, isChange = false): void {
-    const { settings, link, clock } = this.#options
-    if (link.state !== 'in step') return
-    this.#noteEntry(mailbox)
+  #wasJustSent(mailbox: string): boolean {
+    const cached = this.#cache.get(mailbox)
+    if (cached?.kind === 'delivered') return this.#options.clock.now() - cached.at < crossingMs
+    return cached?.kind === 'sent'
+  }
+
+  // From the cluster to Asterisk
+
+  #reconcileAll(): void {
+    for (const mailbox of this.#cluster.keys()) this.#reconcile(mailbox)
+  }
+
+  /** `isReplaced`: the cluster has just replaced or withdrawn an earlier count. */
+  #reconcile(mailbox: string, { isReplaced = false } = {}): void {
+    const { settings, link } = this.#options
+    if (!link.isInStep) return
+
+    this.#markSynced(mailbox)
     if (settings.mode !== 'bridge' || settings.mailboxesOut?.test(mailbox) === false) return
-    const value = textOf(this.#cluster.get(mailbox)) ?? (isChange ? empty : undefined)
-    if (value === undefined || value === this.#shown.get(mailbox)?.value) return
-    const { newMessages, oldMessages } = countsOf(value)
-    // A server that is not found yet can have a newer report of a message that waits.
-    if (newMessages === 0 && !isChange && !this.#isSettled) return
-    const shown = { value, toldMs: Number.POSITIVE_INFINITY }
-    this.#shown.set(mailbox, shown)
+
+    const cached = this.#cache.get(mailbox)
+    const action = actionOf({
+      desired: this.#clusterValue(mailbox) ?? (isReplaced ? empty : undefined),
+      observed: cached?.kind === 'sent' ? undefined : cached?.value,
+      unacknowledged: cached?.kind === 'sent' ? [cached.value] : [],
+      hasJoined: this.#cluster.hasJoined,
+      clearsLamp: !isReplaced && this.#cluster.get(mailbox)?.newMessages === 0,
+    })
+    if (action.kind === 'send') this.#send(mailbox, action.value)
+  }
+
+  #send(mailbox: string, value: string): void {
+    const { link, clock } = this.#options
+    const { newMessages, oldMessages } = parseCounts(value)
     const message = {
       type: 'mailboxstate',
       uniqueid: mailbox,
       old: oldMessages,
       new: newMessages,
-      eid: otherEntity,
+      eid: foreignEntity,
     } as const
-    link.publisher.publish(mailbox, message, () => (shown.toldMs = clock.now()))
+
+    const sent = { kind: 'sent', value } as const
+    this.#cache.set(mailbox, sent)
+    link.publisher.send(mailbox, message, () => {
+      if (this.#cache.get(mailbox) !== sent) return
+      this.#cache.set(mailbox, { kind: 'delivered', value, at: clock.now() })
+    })
   }
 
-  /** Whatever Asterisk counts from now on is newer than the present entry. */
-  #noteEntry(mailbox: string): void {
+  /** Records that whatever Asterisk counts from now on is newer than the cluster's entry. */
+  #markSynced(mailbox: string): void {
     const { link, settings } = this.#options
-    if (link.state !== 'in step') return
-    const { held } = this.#mirror.get(mailbox)
-    // On shared storage that entry is its own last count too.
-    const counted =
-      settings.mailboxStorage === 'shared' ? (textOf(this.#cluster.get(mailbox)) ?? held) : held
-    if (counted !== undefined) {
-      this.#mirror.update(mailbox, { held: counted, time: this.#cluster.timeOf(mailbox) })
-    }
-    if (held === undefined || held === counted) return
-    // Its queue can still have the count from before.
-    this.#mirror.tell(mailbox, held)
-    const { told } = this.#mirror.get(mailbox)
-    link.afterReports(
-      () => this.#mirror.get(mailbox).told === told && this.#mirror.update(mailbox, { told: [] }),
-    )
+    if (!link.isInStep) return
+
+    // On shared storage, the cluster's entry is also what this Asterisk would count.
+    const previous = this.#ledger.get(mailbox).observed
+    const isShared = settings.mailboxStorage === 'shared'
+    const observed = isShared ? (this.#clusterValue(mailbox) ?? previous) : previous
+    if (observed === undefined) return
+    this.#ledger.update(mailbox, { observed, syncedTime: this.#cluster.timeOf(mailbox) })
+
+    // Asterisk's queue can still have a report of the previous count.
+    if (previous === undefined || previous === observed) return
+    const expected = this.#ledger.expectEcho(mailbox, previous)
+    link.afterQueuedReports(() => this.#ledger.acknowledge(mailbox, expected))
+  }
+
+  #clusterValue(mailbox: string): string | undefined {
+    const counts = this.#cluster.get(mailbox)
+    return counts && formatCounts(counts)
   }
 }
 
-const textOf = (counts: MailboxCounts | undefined): string | undefined =>
-  counts && `${counts.newMessages}/${counts.oldMessages}`
+const formatCounts = ({ newMessages, oldMessages }: MailboxCounts): string =>
+  `${newMessages}/${oldMessages}`
 
-function countsOf(text: string): MailboxCounts {
-  const [newMessages = 0, oldMessages = 0] = text.split('/').map(Number)
+function parseCounts(value: string): MailboxCounts {
+  const [newMessages = 0, oldMessages = 0] = value.split('/').map(Number)
   return { newMessages, oldMessages }
 }

@@ -6,6 +6,7 @@
 import type { Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { combineDeviceStates, type DeviceState } from '../../model/device-state.ts'
+import { ClusterChannel } from '../reconciler/cluster-channel.ts'
 
 /** The phones that are named after a number. `99` and the number is the web phone. */
 export const usualDevices = (number: string): string[] => [
@@ -22,50 +23,65 @@ export const pauseDevice = (number: string): string => `Pause:${number}`
 /** Asterisk sets this device to INUSE while a member of a queue is paused. */
 const queuePause = /^Queue:.+_pause_Local\/(\d+)@from-queue\/n$/
 
-/**
- * Keeps these devices right for as long as the node runs. `users` has the phones with other names,
- * by number. Call it before the start.
- */
-export function followUsers(
-  node: Node,
-  users: ReadonlyMap<string, readonly string[]>,
-  log: Log,
-): void {
-  const owners = new Map<string, string[]>()
-  for (const [number, devices] of users) {
-    for (const device of devices) owners.set(device, [...(owners.get(device) ?? []), number])
-  }
-  /** The devices of Asterisk for the pauses of each agent. */
-  const pauses = new Map<string, Set<string>>()
+/** The phones with other names, by the number of their user. */
+type UserPhones = ReadonlyMap<string, readonly string[]>
 
-  const statesOf = (devices: Iterable<string>): DeviceState[] =>
-    [...devices].flatMap((device) => node.own('device_state', device) ?? [])
-  function publish(device: string, state: DeviceState | undefined): void {
-    if (state === node.own('device_state', device)) return
-    const written =
-      state === undefined
-        ? node.unset('device_state', device)
-        : node.set('device_state', device, state)
-    // The node itself has alarms for a full cluster and a full disk.
-    written.catch((error: Error) => log.debug(`asterisk: ${error.message}`))
-  }
-
+/** Keeps these devices up to date while the node runs. Call it before the node starts. */
+export function followUsers(node: Node, phones: UserPhones, log: Log): void {
+  const users = new UserDevices(new ClusterChannel(node, 'device_state', log), phones)
   node.addEventListener('entry', ({ detail: { channel, key, entity } }) => {
-    if (channel !== 'device_state' || entity !== node.entity || node.status === 'stopped') return
-    for (const number of owners.get(key) ?? []) {
-      const states = statesOf(users.get(number)!)
-      publish(userDevice(number), states.length === 0 ? undefined : combineDeviceStates(states))
-    }
-    const [, paused] = queuePause.exec(key) ?? []
-    if (paused !== undefined) pauses.set(paused, (pauses.get(paused) ?? new Set<string>()).add(key))
-    const agent = paused ?? key.slice(key.indexOf('/') + 1)
-    if (!pauses.has(agent)) return
-    // A pause on a server that only has her in a queue concerns this queue alone.
-    const isHome =
-      users.has(agent) || statesOf(usualDevices(agent)).some((state) => state !== 'INVALID')
-    publish(
-      pauseDevice(agent),
-      isHome && statesOf(pauses.get(agent)!).includes('INUSE') ? 'INUSE' : undefined,
-    )
+    const isOwnDevice = channel === 'device_state' && entity === node.entity
+    if (isOwnDevice && node.status !== 'stopped') users.onOwnEntry(key)
   })
+}
+
+class UserDevices {
+  /** The users of each phone. */
+  readonly #users = new Map<string, string[]>()
+  /** The pause devices of each agent, one for each queue. */
+  readonly #pauses = new Map<string, Set<string>>()
+
+  constructor(
+    readonly cluster: ClusterChannel<'device_state'>,
+    readonly phones: UserPhones,
+  ) {
+    for (const [user, devices] of phones) {
+      for (const device of devices) {
+        this.#users.set(device, [...(this.#users.get(device) ?? []), user])
+      }
+    }
+  }
+
+  onOwnEntry(device: string): void {
+    for (const user of this.#users.get(device) ?? []) this.#updateUser(user)
+
+    const [, agent] = queuePause.exec(device) ?? []
+    if (agent !== undefined) this.#pauses.set(agent, new Set(this.#pauses.get(agent)).add(device))
+    // Asterisk can report the phone of an agent after her pause.
+    this.#updatePause(agent ?? device.slice(device.indexOf('/') + 1))
+  }
+
+  #updateUser(user: string): void {
+    const states = this.#statesOf(this.phones.get(user) ?? [])
+    this.#publish(userDevice(user), states.length === 0 ? undefined : combineDeviceStates(states))
+  }
+
+  #updatePause(agent: string): void {
+    const pauses = this.#pauses.get(agent)
+    if (pauses === undefined) return
+
+    // A pause on a server that only has her in a queue concerns this queue alone.
+    const hasUsualPhone = this.#statesOf(usualDevices(agent)).some((state) => state !== 'INVALID')
+    const isHomeServer = hasUsualPhone || this.phones.has(agent)
+    const isPaused = isHomeServer && this.#statesOf(pauses).includes('INUSE')
+    this.#publish(pauseDevice(agent), isPaused ? 'INUSE' : undefined)
+  }
+
+  #statesOf(devices: Iterable<string>): DeviceState[] {
+    return [...devices].flatMap((device) => this.cluster.own(device) ?? [])
+  }
+
+  #publish(device: string, state: DeviceState | undefined): void {
+    if (state !== this.cluster.own(device)) this.cluster.publish(device, state)
+  }
 }

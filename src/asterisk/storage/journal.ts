@@ -1,112 +1,117 @@
-/** Names, each with a text, that survive a crash of the node. */
-import type { Files } from '../sip/udp.ts'
+/**
+ * A map of strings that survives a crash, as an append-only log with compaction. The file has a
+ * line `+key`, `+key<tab>value` or `-key` for each change. Keys and values have no control
+ * characters.
+ */
+import type { Files } from './files.ts'
 
-/** The file is written anew when it has so many lines more than twice the number of names. */
+/** The file is compacted when it has this many lines more than twice the number of keys. */
 const spareLines = 10_000
 
 export interface JournalOptions {
-  /** Without a path, the names are only in memory. */
+  /** Without a path, the map is only in memory. */
   readonly path: string | undefined
   readonly files: Files
-  /** Hears that the file cannot be read or written, and with undefined that it was written. */
-  readonly failed: (error: Error | undefined) => void
+  /** The file is up to date. */
+  readonly onWritten: () => void
+  /** The file cannot be read or written. The map in memory stays usable. */
+  readonly onError: (error: Error) => void
 }
 
-/**
- * The file has a line `+name`, `+name<tab>text` or `-name` for each change. Neither a name nor a
- * text has control characters.
- */
 export class Journal {
   readonly #options: JournalOptions
-  readonly #texts = new Map<string, string>()
-  #unwritten: string[] = []
-  #lines = 0
-  #writing: Promise<void> | undefined
+  readonly #values = new Map<string, string>()
+  readonly #unwritten: string[] = []
+  /** After a crash or a failed write the file is `torn`, and the next write replaces it. */
+  #lineCount: number | 'torn' = 0
+  #flushing: Promise<void> | undefined
 
   constructor(options: JournalOptions) {
     this.#options = options
   }
 
   async load(): Promise<void> {
-    const { path, files, failed } = this.#options
+    const { path, files, onError } = this.#options
     if (path === undefined) return
-    const lines = ((await files.read(path).catch(failed)) ?? '').split('\n')
+
+    const content = await files.read(path).catch(onError)
+    const lines = (content ?? '').split('\n')
     for (const line of lines.slice(0, -1)) {
-      const [name = '', text = ''] = line.slice(1).split('\t')
-      if (line.startsWith('+')) this.#texts.set(name, text)
-      else this.#texts.delete(name)
+      const [key = '', value = ''] = line.slice(1).split('\t')
+      if (line.startsWith('+')) this.#values.set(key, value)
+      else this.#values.delete(key)
     }
-    // A crash can leave half a line at the end. The next write then replaces the file.
-    this.#lines = lines.at(-1) === '' ? lines.length : Number.POSITIVE_INFINITY
+    this.#lineCount = lines.at(-1) === '' ? lines.length : 'torn'
   }
 
   get size(): number {
-    return this.#texts.size
+    return this.#values.size
   }
 
-  has(name: string): boolean {
-    return this.#texts.has(name)
+  has(key: string): boolean {
+    return this.#values.has(key)
   }
 
-  names(): string[] {
-    return [...this.#texts.keys()]
+  get(key: string): string | undefined {
+    return this.#values.get(key)
   }
 
-  get(name: string): string | undefined {
-    return this.#texts.get(name)
+  entries(): [key: string, value: string][] {
+    return [...this.#values]
   }
 
-  set(name: string, text = ''): void {
-    if (this.#texts.get(name) === text) return
-    this.#texts.set(name, text)
-    this.#write(lineOf([name, text]))
+  set(key: string, value = ''): void {
+    if (this.#values.get(key) === value) return
+    this.#values.set(key, value)
+    this.#enqueue(lineOf([key, value]))
   }
 
-  delete(name: string): void {
-    if (this.#texts.delete(name)) this.#write(`-${name}\n`)
+  delete(key: string): void {
+    if (this.#values.delete(key)) this.#enqueue(`-${key}\n`)
   }
 
   /** Writes the file if the last attempt failed. */
   retry(): void {
-    if (this.#lines === Number.POSITIVE_INFINITY) this.#write('')
+    if (this.#lineCount === 'torn') this.#enqueue('')
   }
 
   /** Resolves when everything is written. */
   async close(): Promise<void> {
-    await this.#writing
+    await this.#flushing
   }
 
-  #write(line: string): void {
+  #enqueue(line: string): void {
     const { path } = this.#options
     if (path === undefined) return
+
     this.#unwritten.push(line)
-    this.#writing ??= this.#writeAll(path)
+    this.#flushing ??= this.#flush(path)
   }
 
-  async #writeAll(path: string): Promise<void> {
-    const { files, failed } = this.#options
+  async #flush(path: string): Promise<void> {
     try {
-      while (this.#unwritten.length > 0) {
-        const lines = this.#unwritten
-        this.#unwritten = []
-        this.#lines += lines.length
-        if (this.#lines < 2 * this.#texts.size + spareLines) {
-          await files.append(path, lines.join(''))
-        } else {
-          this.#lines = this.#texts.size
-          await files.replace(path, Array.from(this.#texts, lineOf).join(''))
-        }
-      }
-      failed(undefined)
+      while (this.#unwritten.length > 0) await this.#write(path, this.#unwritten.splice(0))
+      this.#options.onWritten()
     } catch (error) {
-      // The next write replaces the file.
-      this.#lines = Number.POSITIVE_INFINITY
-      failed(error as Error)
+      this.#lineCount = 'torn'
+      this.#options.onError(error as Error)
     } finally {
-      this.#writing = undefined
+      this.#flushing = undefined
     }
+  }
+
+  #write(path: string, lines: readonly string[]): Promise<void> {
+    const { files } = this.#options
+    const linesMax = 2 * this.size + spareLines
+    if (this.#lineCount !== 'torn' && this.#lineCount + lines.length < linesMax) {
+      this.#lineCount += lines.length
+      return files.append(path, lines.join(''))
+    }
+
+    this.#lineCount = this.size
+    return files.replace(path, this.entries().map(lineOf).join(''))
   }
 }
 
-const lineOf = ([name, text]: readonly [string, string]): string =>
-  text === '' ? `+${name}\n` : `+${name}\t${text}\n`
+const lineOf = ([key, value]: readonly [string, string]): string =>
+  value === '' ? `+${key}\n` : `+${key}\t${value}\n`

@@ -1,26 +1,26 @@
 /**
- * Keeps the device states of the local Asterisk across a planned restart of the node, because
+ * Saves the device states of the local Asterisk across a planned restart of the node, because
  * Asterisk can take some seconds to report them again.
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import type { Files } from '../sip/udp.ts'
+import type { Files } from './files.ts'
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
 const savedMaxMs = 60_000
 
-type States = readonly (readonly [device: string, state: DeviceState])[]
+export type DeviceStates = readonly (readonly [device: string, state: DeviceState])[]
 
 export class SavedStates {
   constructor(
-    /** Without a path, nothing is kept. */
+    /** Without a path, nothing is saved. */
     readonly path: string | undefined,
     readonly files: Files,
     readonly clock: Clock,
     readonly log: Log,
   ) {}
 
-  async save(devices: States): Promise<void> {
+  async save(devices: DeviceStates): Promise<void> {
     if (this.path === undefined) return
 
     try {
@@ -31,7 +31,7 @@ export class SavedStates {
   }
 
   /** Returns the states unless they are stale, and removes the file. */
-  async take(): Promise<States> {
+  async consume(): Promise<DeviceStates> {
     if (this.path === undefined) return []
 
     try {
@@ -39,7 +39,7 @@ export class SavedStates {
       if (text === undefined) return []
       await this.files.remove(this.path)
 
-      const { time, devices } = JSON.parse(text) as { time: number; devices: States }
+      const { time, devices } = JSON.parse(text) as { time: number; devices: DeviceStates }
       const isStale = this.clock.wallMs() - time > savedMaxMs
       return isStale ? [] : [...new Map(devices)]
     } catch (error) {

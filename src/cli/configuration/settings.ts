@@ -15,6 +15,7 @@ import { parseEntityId } from '../../model/entity-id.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
 import { parseHint, type Hint } from '../../model/hint.ts'
 import { nameFault } from '../../model/name.ts'
+import { userFeatures } from '../../model/user-features.ts'
 import { readClusterKeys } from './cluster-key.ts'
 import type { Finding } from './conf-file.ts'
 
@@ -247,7 +248,7 @@ export const table = {
     follow: words(
       'SWITCH',
       'none',
-      word('dnd', 'forwarding'),
+      word(...userFeatures.map(({ name }) => name)),
       'What is synchronized between all servers with this setting, for users that they all have: dnd (do not disturb), forwarding, or both. Run "lampfield asterisk setup" after a change. forwarding needs a cluster key.',
     ),
     devicesIn: one(

@@ -6,10 +6,11 @@ import type { Node } from '../../cluster/node.ts'
 import type { EntryView } from '../../cluster/views.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
+import { userFeatures } from '../../model/user-features.ts'
 import { isReachablePhone } from './same-number.ts'
 
-/** A lamp of FreePBX for do not disturb or forwarding, of a user or of one of her phones. */
-const switchLamp = /^Custom:(?<ofPhone>DEV)?(?<family>DND|CF)(?<number>\d+)$/
+/** A lamp of FreePBX for a feature such as DND, of a user or of one of her phones. */
+const switchLamp = /^Custom:(?<ofPhone>DEV)?(?<family>[A-Z]+)(?<number>\d+)$/
 const userMailbox = /^(?<number>\d+)@[\w-]+$/
 const numberedPhone = /^[^:/]+\/(?<number>\d+)$/
 
@@ -29,16 +30,19 @@ export function leftoverNotes(node: Node, only?: string): string[] {
 
   const lampNotes = devices.filter(isAsked).flatMap((entry) => {
     const { ofPhone, family, number = '' } = switchLamp.exec(entry.key)?.groups ?? {}
-    const home = entry.value === 'BUSY' ? phones.elsewhere(number, entry) : undefined
+    const lamp = userFeatures.find((feature) => feature.family === family)?.lamp
+    if (lamp === undefined || entry.value !== lamp.on) return []
+
+    const home = phones.elsewhere(number, entry)
     // The setting follow lights the lamps of a user on all its servers.
     if (home === undefined || isFollowed(node, `${family}/${number}`)) return []
 
     // Calls follow the key in Asterisk's database, so the lamp alone would leave a new user with
     // this number unreachable.
     const clearKey = ofPhone === undefined ? [`database del ${family} ${number}`] : []
-    const clearLamp = `devstate change ${entry.key} ${family === 'DND' ? 'UNAVAILABLE' : 'NOT_INUSE'}`
+    const clearLamp = `devstate change ${entry.key} ${lamp.off}`
     const commands = [...clearKey, clearLamp].map((command) => `asterisk -rx "${command}"`)
-    return note(entry, `${entry.key} as BUSY`, home, commands.join('; '))
+    return note(entry, `${entry.key} as ${lamp.on}`, home, commands.join('; '))
   })
 
   const reporters = new Set(mailboxes.map(({ key, entity }) => `${entity} ${key}`))

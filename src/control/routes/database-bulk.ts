@@ -3,7 +3,8 @@ import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
 import { fullPart } from '../../cluster/replication/entry-limit.ts'
 import { databaseChannel, keyFaultOf } from '../../model/channel.ts'
-import { databaseTextFault, forwardings } from '../../model/database.ts'
+import { databaseTextFault } from '../../model/database.ts'
+import { isCallTarget } from '../../model/user-features.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
 import { ttlMaxMs } from '../../model/crdt/version.ts'
 import type { DatabaseValue, Progress } from '../schemas.ts'
@@ -166,7 +167,7 @@ function importable(values: readonly DatabaseValue[]) {
     }
   }
 
-  const allowed = values.filter(({ key }) => !key.startsWith(forwardings))
+  const allowed = values.filter(({ key }) => !isCallTarget(key))
   const current = allowed.filter(({ expiresAt = Infinity }) => expiresAt > Date.now())
   const skipped = {
     expired: allowed.length - current.length,

@@ -6,8 +6,8 @@ import { PassThrough, type Readable } from 'node:stream'
 import type { FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
 import type { Node, SetOptions } from '../../cluster/node.ts'
-import { forwardings } from '../../model/database.ts'
 import { invalid, type LampfieldError } from '../../model/error.ts'
+import { isCallTarget } from '../../model/user-features.ts'
 import { apiRoot } from '../client/client.ts'
 import { BulkWriter, importLimits, isInFamily, type Report } from './database-bulk.ts'
 import { about, does, notFound, pathEnd, untilJoined, type App, type Sources } from './route.ts'
@@ -26,8 +26,9 @@ const written = {
 
 /** HTTP on loopback needs no token, so every program on a server could send calls to any number. */
 async function put(node: Node, key: string, value: string, options: SetOptions): Promise<void> {
-  if (key.startsWith(forwardings)) {
-    throw invalid('the family CF has the forwardings of users: set them in Asterisk')
+  if (isCallTarget(key)) {
+    const [family] = key.split('/')
+    throw invalid(`the family ${family} has the forwardings of users: set them in Asterisk`)
   }
   await node.set(channel, key, value, options)
 }

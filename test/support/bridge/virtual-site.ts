@@ -3,9 +3,10 @@
  * their disk.
  */
 import { Bridge } from '../../../src/asterisk/bridge.ts'
-import type { Files, Udp } from '../../../src/asterisk/sip/udp.ts'
+import type { Udp } from '../../../src/asterisk/sip/udp.ts'
+import type { Files } from '../../../src/asterisk/storage/files.ts'
 import type { Address, AsteriskSettings } from '../../../src/asterisk/settings.ts'
-import { followedKinds } from '../../../src/asterisk/astdb/dialplan.ts'
+import { dialplanFeatures } from '../../../src/asterisk/astdb/keys.ts'
 import type { Clock } from '../../../src/cluster/environment.ts'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
@@ -59,7 +60,7 @@ export class VirtualSite {
       ...machine,
       ...options,
     })
-    this.asterisk.followed = followedKinds(this.#settings)
+    this.asterisk.followed = dialplanFeatures(this.#settings).map(({ name }) => name)
   }
 
   get node(): Node {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import { authorize } from '../../../src/asterisk/sip/digest.ts'
 import {
-  authorize,
   formatResponse,
   formatSip,
   headerOf,
@@ -83,15 +83,15 @@ test.each([
   const nonce = '7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v'
   const challenge = `Digest realm="http-auth@example.org", qop="auth, auth-int", algorithm=${algorithm}, nonce="${nonce}", opaque="FQhe"`
   const credentials = { username: 'Mufasa', password: 'Circle of Life' }
-  const answer = authorize(
-    challenge,
-    1,
-    'GET',
-    '/dir/index.html',
+  const answer = authorize(challenge, {
+    method: 'GET',
+    uri: '/dir/index.html',
     credentials,
-    'f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ',
-  )
+    cnonce: 'f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ',
+  })
   expect(answer).toContain(`response="${response}"`)
   expect(answer).toContain('opaque="FQhe"')
-  expect(authorize('Basic realm="asterisk"', 1, 'GET', '/', credentials)).toBeUndefined()
+  expect(
+    authorize('Basic realm="asterisk"', { method: 'GET', uri: '/', credentials }),
+  ).toBeUndefined()
 })

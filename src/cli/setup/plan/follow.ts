@@ -6,7 +6,9 @@ import { randomBytes } from 'node:crypto'
 import { statSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
-import { followedKinds, switchDialplan } from '../../../asterisk/astdb/dialplan.ts'
+import { astDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
+import { dialplanFeatures } from '../../../asterisk/astdb/keys.ts'
+import { featuresNamed } from '../../../model/user-features.ts'
 import { ownHeader } from '../marks.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Site } from './config-editor.ts'
@@ -23,7 +25,7 @@ export function planPassword(
   const { settings, keyFile } = node
   const line = ['password_file', passwordFileOf(node)] as const
   if (node.isWritten('password_file')) return [settings, [line]]
-  if (settings.follow?.includes('forwarding') !== true) return [settings, []]
+  if (!featuresNamed(settings.follow).some(({ hasTarget }) => hasTarget)) return [settings, []]
   if (keyFile === undefined) {
     site.obstacles.push(
       `${node.chosenAt('follow')}: a forwarding sends calls to any number, so it needs a cluster key: run "lampfield invite".`,
@@ -51,10 +53,10 @@ export function planPasswordRemoval(site: Site, node: NodeConf): void {
 
 /** The dialplan for FreePBX has this context in any case. */
 export function planSwitches(site: Site, settings: AsteriskSettings): void {
-  if (followedKinds(settings).length === 0) return site.removePart('extensions.conf')
+  if (dialplanFeatures(settings).length === 0) return site.removePart('extensions.conf')
   site.writePart(
     'extensions.conf',
-    ownHeader + switchDialplan(settings),
+    ownHeader + astDbDialplan(settings),
     'do not disturb and forwarding across servers',
   )
 }

@@ -3,7 +3,7 @@
  * and the settings of the node.
  */
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
-import { switchDialplan } from '../../../asterisk/astdb/dialplan.ts'
+import { astDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
 import { pauseDevice, userDevice, usualDevices } from '../../../asterisk/state/users.ts'
 import { parseHint } from '../../../model/hint.ts'
 import { ownHeader } from '../marks.ts'
@@ -30,7 +30,7 @@ export async function planFreepbx(
   const { name } = settings
   const pickup = await planPickup(site, name)
   const voicemails = await extensionsOf('app-dialvm')
-  const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup, switchDialplan(settings)]
+  const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup, astDbDialplan(settings)]
   site.writePart(
     'extensions.conf',
     ownHeader + dialplan.filter(Boolean).join('\n'),

@@ -1,0 +1,132 @@
+/**
+ * The reconciler of Asterisk's database (AstDB), by which FreePBX routes calls. Night mode and the
+ * features of users share one request queue and one polling timer.
+ */
+import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
+import type { Node } from '../../cluster/node.ts'
+import { featuresNamed, type UserFeature } from '../../model/user-features.ts'
+import type { Link } from '../link/link.ts'
+import type { Problems } from '../problems.ts'
+import { ClusterChannel } from '../reconciler/cluster-channel.ts'
+import type { Ledger } from '../reconciler/ledger.ts'
+import type { Reconciler } from '../reconciler/reconciler.ts'
+import type { Report } from '../reconciler/report.ts'
+import type { AsteriskSettings } from '../settings.ts'
+import type { DialplanClient } from './dialplan-client.ts'
+import { dialplanFeatures } from './keys.ts'
+import { Mismatches } from './mismatches.ts'
+import { NightMode } from './night-mode.ts'
+import { Poller } from './poller.ts'
+import { RequestQueue } from './request-queue.ts'
+import { UserKeys } from './user-keys.ts'
+
+/** A key can change without its lamp, and Asterisk then reports nothing. */
+const pollMs = 10_000
+
+export interface AstDbOptions {
+  readonly node: Node
+  readonly settings: AsteriskSettings
+  /** Whether a device has the reducer `latest`. */
+  readonly isLatest: (device: string) => boolean
+  /** The link for device states, which reports the lamps. */
+  readonly link: Link
+  readonly dialplan: DialplanClient
+  readonly ledger: Ledger
+  readonly problems: Problems
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class AstDb implements Reconciler {
+  readonly nightMode: NightMode
+
+  readonly #options: AstDbOptions
+  readonly #cluster: ClusterChannel<'shared_db'>
+  readonly #queue: RequestQueue
+  readonly #poller: Poller
+  readonly #mismatches: Mismatches
+  readonly #userKeys: UserKeys
+  #cancelPolls: Cancel | undefined
+
+  constructor(options: AstDbOptions) {
+    const { node, link, dialplan, problems, clock, log } = options
+    this.#options = options
+    this.#cluster = new ClusterChannel(node, 'shared_db', log)
+    this.#queue = new RequestQueue(link, clock)
+    this.#poller = new Poller(dialplan)
+    this.#mismatches = new Mismatches(problems, clock)
+
+    const shared = { ...options, queue: this.#queue, mismatches: this.#mismatches }
+    this.nightMode = new NightMode(shared)
+    this.#userKeys = new UserKeys({
+      ...shared,
+      features: secureFeatures(options),
+      cluster: this.#cluster,
+      poller: this.#poller,
+    })
+  }
+
+  restore(): void {
+    this.#options.ledger.restore()
+  }
+
+  start(): void {
+    const reconcile = (key: string): void => this.#userKeys.reconcile(key)
+    this.#cluster.watch({ onEntry: reconcile, onChange: reconcile })
+    this.#cancelPolls = every(this.#options.clock, pollMs, () => this.#poll())
+    this.#reportInsecureFeatures()
+  }
+
+  onJoined(): void {
+    this.#cluster.hasJoined = true
+    for (const key of this.#options.ledger.keys()) this.#userKeys.reconcile(key)
+  }
+
+  stop(): void {
+    this.#cluster.close()
+    this.#cancelPolls?.()
+    this.#poller.stop()
+    this.#mismatches.clearAll()
+    this.#queue.stop()
+  }
+
+  onAsteriskRestart(): void {
+    this.#queue.dropCurrent()
+    this.#userKeys.onAsteriskRestart()
+  }
+
+  onReport(device: string, report: Report): void {
+    this.#userKeys.onLampReport(device, report)
+  }
+
+  onCaughtUp(): void {
+    this.#queue.requeueCurrent()
+    this.#mismatches.clearAll()
+    this.#userKeys.onCaughtUp()
+    this.#queue.resume()
+  }
+
+  #poll(): void {
+    if (!this.#options.link.isInStep) return
+    this.nightMode.rewriteAll()
+    this.#userKeys.poll()
+  }
+
+  #reportInsecureFeatures(): void {
+    const { node, settings, problems } = this.#options
+    if (secureFeatures(this.#options).length === featuresNamed(settings.follow).length) return
+
+    const remedy = node.keyed
+      ? 'credentials for Asterisk: run'
+      : 'a cluster key: make one with "lampfield invite", and then run'
+    problems.raise(
+      'insecure-feature',
+      'Forwardings are not shared. They send calls to any number, so they need ' +
+        `${remedy} "lampfield asterisk setup".`,
+    )
+  }
+}
+
+/** Every member can write a call target, and without a cluster key any host can be a member. */
+const secureFeatures = ({ node, settings }: AstDbOptions): UserFeature[] =>
+  dialplanFeatures(settings).filter(({ hasTarget }) => !hasTarget || node.keyed)

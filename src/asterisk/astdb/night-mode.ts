@@ -1,0 +1,95 @@
+/**
+ * Makes FreePBX route calls by a shared day/night switch. The cluster shares the lamp of the
+ * switch, and the AstDB key follows it. The key is only written, and never read.
+ */
+import type { Log } from '../../cluster/environment.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import type { AsteriskSettings } from '../settings.ts'
+import type { DialplanClient } from './dialplan-client.ts'
+import { nightSwitch, numberAfter } from './keys.ts'
+import type { Mismatches } from './mismatches.ts'
+import type { Attempt, RequestQueue } from './request-queue.ts'
+
+export interface NightModeOptions {
+  readonly settings: AsteriskSettings
+  readonly dialplan: DialplanClient
+  readonly queue: RequestQueue
+  readonly mismatches: Mismatches
+  readonly log: Log
+}
+
+export class NightMode {
+  readonly #options: NightModeOptions
+  /** `DAY` or `NIGHT`, by the number of the switch. */
+  readonly #desired = new Map<string, string>()
+  #hasWarned = false
+
+  constructor(options: NightModeOptions) {
+    this.#options = options
+  }
+
+  /** Takes the cluster state of a shared switch. Ignores all but day/night switches. */
+  followLamp(device: string, state: DeviceState): void {
+    const number = numberAfter(nightSwitch.lampPrefix, device)
+    if (number === undefined) return
+
+    const mode = nightSwitch.modes.get(state)
+    if (mode === undefined) {
+      this.#desired.delete(number)
+      this.#options.mismatches.clear(keyOf(number))
+    } else {
+      this.#desired.set(number, mode)
+      this.#enqueue(number)
+    }
+  }
+
+  /** Repairs keys that were changed without their lamp. */
+  rewriteAll(): void {
+    for (const number of this.#desired.keys()) this.#enqueue(number)
+  }
+
+  /** A switch does not wait for the keys of users, which each time out without their dialplan. */
+  #enqueue(number: string): void {
+    this.#options.queue.add({
+      key: keyOf(number),
+      isUrgent: true,
+      send: (done) => this.#write(number, done),
+    })
+  }
+
+  #write(number: string, done: () => void): Attempt | undefined {
+    const { dialplan, mismatches } = this.#options
+    const mode = this.#desired.get(number)
+    if (mode === undefined) return undefined
+
+    const cancel = dialplan.call({
+      extension: number,
+      args: [mode],
+      onResponse: (isAccepted) => {
+        if (isAccepted) mismatches.clear(keyOf(number))
+        else this.#onRefused(number)
+        done()
+      },
+    })
+    return { cancel }
+  }
+
+  /** A plain Asterisk has no dialplan for day/night switches, and needs none. */
+  #onRefused(number: string): void {
+    const { settings, mismatches, log } = this.#options
+    const symptom = 'on this server do not follow the day/night switch of all servers'
+    const remedy = 'run "lampfield asterisk setup"'
+    // Only the setup for FreePBX makes these lamps local.
+    const isFreepbx = settings.devicesLocal?.test(nightSwitch.lampPrefix + number) === true
+
+    if (isFreepbx) {
+      const key = keyOf(number)
+      mismatches.record(key, `Calls ${symptom}, ${key}: ${remedy}.`, () => this.#enqueue(number))
+    } else if (!this.#hasWarned) {
+      this.#hasWarned = true
+      log.warn(`asterisk: calls ${symptom}. If it has FreePBX, ${remedy}`)
+    }
+  }
+}
+
+const keyOf = (number: string): string => nightSwitch.keyPrefix + number

@@ -1,0 +1,172 @@
+/**
+ * The connection with the local Asterisk: one socket, and a link for each event package. It routes
+ * the requests of Asterisk.
+ */
+import type { Clock } from '../../cluster/environment.ts'
+import type { Reconciler } from '../reconciler/reconciler.ts'
+import { addressText, type AsteriskSettings } from '../settings.ts'
+import {
+  headerOf,
+  isInitialPublish,
+  type SipHeaders,
+  type SipRequest,
+  type SipResponse,
+} from '../sip/message.ts'
+import { SipSocket, type SipReply } from '../sip/socket.ts'
+import type { Udp } from '../sip/udp.ts'
+import { Identity, type IdentityOptions } from './identity.ts'
+import { Link, linkStates, type LinkState } from './link.ts'
+import { eventPackages, parseStateMessage, type EventPackage } from './state-message.ts'
+import { Watchdog } from './watchdog.ts'
+
+const allow: SipHeaders = [['allow', 'PUBLISH, MESSAGE, OPTIONS']]
+const defaultExpiresS = 3600
+
+export interface ConnectionOptions extends IdentityOptions {
+  readonly settings: AsteriskSettings
+  readonly udp: Udp
+  readonly clock: Clock
+}
+
+export class Connection {
+  readonly socket: SipSocket
+  readonly identity: Identity
+  readonly links: Readonly<Record<EventPackage, Link>>
+  readonly #options: ConnectionOptions
+  readonly #watchdog: Watchdog
+
+  constructor(options: ConnectionOptions) {
+    const { sipListen, asterisk } = options.settings
+    this.#options = options
+
+    this.socket = new SipSocket({ ...options, listen: sipListen, peer: asterisk })
+    this.identity = new Identity(options)
+    this.links = {
+      'asterisk-devicestate': this.#createLink('asterisk-devicestate'),
+      'asterisk-mwi': this.#createLink('asterisk-mwi'),
+    }
+
+    const { socket, identity, links } = this
+    this.#watchdog = new Watchdog({ ...options, socket, identity, links })
+  }
+
+  /** Whether Asterisk responds. */
+  get isConnected(): boolean {
+    return this.#watchdog.isConnected
+  }
+
+  /** The state of the link that is further behind. */
+  get state(): LinkState {
+    if (!this.isConnected) return 'absent'
+    const states = Object.values(this.links).map(({ state }) => state)
+    return linkStates.find((state) => states.includes(state))!
+  }
+
+  /** Begins to listen. `onMessage` gets the body of each MESSAGE request. */
+  open(onMessage: (body: string) => void): Promise<void> {
+    return this.socket.open({
+      onActivity: () => this.#watchdog.onActivity(),
+      onRequest: (request) => {
+        switch (request.method) {
+          case 'PUBLISH':
+            return this.#onPublish(request)
+          case 'MESSAGE':
+            onMessage(request.body)
+            return { status: 200, headers: allow }
+          case 'OPTIONS':
+            return { status: 200, headers: allow }
+          default:
+            return { status: 405, headers: allow }
+        }
+      },
+    })
+  }
+
+  start(reconcilers: Readonly<Record<EventPackage, readonly Reconciler[]>>): void {
+    for (const event of eventPackages) this.links[event].start(reconcilers[event])
+    this.#watchdog.start()
+  }
+
+  close(): void {
+    this.#watchdog.stop()
+    for (const link of Object.values(this.links)) link.stop()
+    this.socket.close()
+  }
+
+  #createLink(event: EventPackage): Link {
+    const { settings, problems, clock, log } = this.#options
+    return new Link({
+      event,
+      socket: this.socket,
+      identity: this.identity,
+      uri: `sip:${settings.name}@${addressText(settings.asterisk)}`,
+      credentials: settings.credentials,
+      clock,
+      log,
+      onAccepted: () => problems.clear(`${event}-refused`),
+      onRefused: (response) => problems.raise(`${event}-refused`, this.#describeRefusal(response)),
+    })
+  }
+
+  /** Asterisk discards a state that is refused. Each state is complete, so any tag is accepted. */
+  #onPublish(request: SipRequest): SipReply {
+    const expires = headerOf(request, 'expires') ?? String(defaultExpiresS)
+    this.#watchdog.onPublication(1000 * (Number(expires) || defaultExpiresS))
+
+    const event = eventPackages.find((name) => name === headerOf(request, 'event'))
+    if (event === undefined) {
+      return { status: 489, headers: [['allow-events', eventPackages.join(', ')]] }
+    }
+
+    const message = request.body === '' ? undefined : parseStateMessage(request.body)
+    if (message !== undefined) this.#identifySender(message.eid)
+    if (isInitialPublish(request)) this.links[event].onInitialPublish()
+
+    if (this.identity.hasConflict) {
+      for (const link of Object.values(this.links)) link.suspend()
+    } else if (message !== undefined) {
+      this.links[event].onMessage(message)
+    }
+
+    return {
+      status: 200,
+      headers: [
+        ['sip-etag', 'lampfield'],
+        ['expires', expires],
+      ],
+    }
+  }
+
+  /** Device states are withheld while the entity ID of Asterisk is uncertain. */
+  #identifySender(entity: string): void {
+    const link = this.links['asterisk-devicestate']
+    const wereWithheld = this.identity.isUncertain && !link.isInStep
+    this.identity.onReport(entity)
+    if (wereWithheld && !this.identity.hasConflict) link.resendAll()
+  }
+
+  #describeRefusal({ status, reason }: SipResponse): string {
+    const address = addressText(this.socket.peer)
+    const remedy = this.#remedyFor(status)
+    return `Asterisk at ${address} refuses this node (${status} ${reason}): ${remedy}.`
+  }
+
+  #remedyFor(status: number): string {
+    const { node, settings } = this.#options
+    const runSetup = 'run "lampfield asterisk setup", which names the cause'
+    if (status === 489) {
+      return (
+        'load its module res_pjsip_publish_asterisk.so. If Asterisk refuses to load it, there is ' +
+        `no entity ID: set "entityid = ${node.entity}" in [options] of asterisk.conf, and ` +
+        'restart Asterisk'
+      )
+    }
+    if (status === 401 && settings.credentials !== undefined) {
+      return (
+        'compare username and password in [asterisk] of lampfield.conf with its auth section, ' +
+        `or ${runSetup}`
+      )
+    }
+    return runSetup
+  }
+}

@@ -1,0 +1,80 @@
+/**
+ * Non-INVITE client transactions (RFC 3261, 17.1.2). A request is retransmitted until its final
+ * response arrives. There is no timer F: the caller decides when Asterisk is gone, and cancels.
+ */
+import { randomUUID } from 'node:crypto'
+import type { Cancel, Clock } from '../../cluster/environment.ts'
+import { addressText, type Address } from '../settings.ts'
+import { formatSip, headerOf, type SipRequest, type SipResponse } from './message.ts'
+
+/** The interval before the first retransmission. */
+const t1Ms = 500
+/** All later intervals. The RFC has 4 s, but Asterisk runs on the same machine. */
+const t2Ms = 1000
+
+interface Transaction {
+  readonly datagram: string
+  readonly onResponse: (response: SipResponse) => void
+  cancelTimer?: Cancel
+}
+
+export class ClientTransactions {
+  /** By the branch parameter of Via. */
+  readonly #transactions = new Map<string, Transaction>()
+  readonly #branchPrefix = `z9hG4bK${randomUUID()}`
+  #started = 0
+
+  constructor(
+    readonly sentBy: Address,
+    readonly clock: Clock,
+    readonly send: (datagram: string) => void,
+  ) {}
+
+  get size(): number {
+    return this.#transactions.size
+  }
+
+  start(request: SipRequest, onResponse: (response: SipResponse) => void): Cancel {
+    this.#started += 1
+    const branch = `${this.#branchPrefix}-${this.#started}`
+    const via = `SIP/2.0/UDP ${addressText(this.sentBy)};rport;branch=${branch}`
+    const datagram = formatSip(
+      `${request.method} ${request.uri} SIP/2.0`,
+      [['via', via], ['max-forwards', '70'], ...request.headers],
+      request.body,
+    )
+
+    const transaction = { datagram, onResponse }
+    this.#transactions.set(branch, transaction)
+    this.#transmit(transaction, t1Ms)
+    return () => this.#terminate(branch)
+  }
+
+  onResponse(response: SipResponse): void {
+    const [, branch = ''] = /;branch=([^;,\s]+)/.exec(headerOf(response, 'via') ?? '') ?? []
+    const transaction = this.#transactions.get(branch)
+    if (transaction === undefined || response.status < 200) return
+
+    this.#terminate(branch)
+    transaction.onResponse(response)
+  }
+
+  retransmitAll(): void {
+    for (const transaction of this.#transactions.values()) this.#transmit(transaction, t1Ms)
+  }
+
+  terminateAll(): void {
+    for (const branch of this.#transactions.keys()) this.#terminate(branch)
+  }
+
+  #transmit(transaction: Transaction, intervalMs: number): void {
+    this.send(transaction.datagram)
+    transaction.cancelTimer?.()
+    transaction.cancelTimer = this.clock.after(intervalMs, () => this.#transmit(transaction, t2Ms))
+  }
+
+  #terminate(branch: string): void {
+    this.#transactions.get(branch)?.cancelTimer?.()
+    this.#transactions.delete(branch)
+  }
+}

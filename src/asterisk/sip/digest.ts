@@ -1,0 +1,55 @@
+/** Digest authentication (RFC 7616), as far as Asterisk asks for it. */
+import { createHash, randomUUID } from 'node:crypto'
+import type { Credentials } from '../settings.ts'
+
+const hashes = new Map([
+  ['MD5', 'md5'],
+  ['SHA-256', 'sha256'],
+])
+
+export interface DigestRequest {
+  readonly method: string
+  readonly uri: string
+  readonly credentials: Credentials
+  /** The number of requests that have used the challenge, including this one. Default: 1. */
+  readonly nonceCount?: number
+  readonly cnonce?: string
+}
+
+/** The Authorization header for a challenge, or undefined if its scheme is not supported. */
+export function authorize(challenge: string, request: DigestRequest): string | undefined {
+  const realm = parameterOf(challenge, 'realm')
+  const nonce = parameterOf(challenge, 'nonce')
+  const opaque = parameterOf(challenge, 'opaque')
+  const algorithm = parameterOf(challenge, 'algorithm') ?? 'MD5'
+  const hash = hashes.get(algorithm.toUpperCase())
+  if (!/^digest /i.test(challenge) || hash === undefined) return undefined
+  if (realm === undefined || nonce === undefined) return undefined
+
+  const { method, uri, credentials, nonceCount = 1, cnonce = randomUUID() } = request
+  const digest = (...parts: readonly string[]): string =>
+    createHash(hash).update(parts.join(':')).digest('hex')
+  const nc = nonceCount.toString(16).padStart(8, '0')
+  const ha1 = digest(credentials.username, realm, credentials.password)
+  const ha2 = digest(method, uri)
+
+  const parameters = [
+    `username="${credentials.username}"`,
+    `realm="${realm}"`,
+    `nonce="${nonce}"`,
+    `uri="${uri}"`,
+    `response="${digest(ha1, nonce, nc, cnonce, 'auth', ha2)}"`,
+    `algorithm=${algorithm}`,
+    'qop=auth',
+    `nc=${nc}`,
+    `cnonce="${cnonce}"`,
+  ]
+  if (opaque !== undefined) parameters.push(`opaque="${opaque}"`)
+  return `Digest ${parameters.join(', ')}`
+}
+
+/** Whether the server rejects only the nonce, and not the credentials. */
+export const isStale = (challenge: string): boolean => /stale\s*=\s*"?true/i.test(challenge)
+
+const parameterOf = (challenge: string, name: string): string | undefined =>
+  new RegExp(`\\b${name}\\s*=\\s*"?([^",]+)`, 'i').exec(challenge)?.[1]

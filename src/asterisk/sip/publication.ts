@@ -1,0 +1,136 @@
+/**
+ * One publication of event state (RFC 3903). It has one request in flight at a time, because each
+ * response brings the entity tag that the next request must have.
+ */
+import { randomUUID } from 'node:crypto'
+import type { Cancel } from '../../cluster/environment.ts'
+import type { Credentials } from '../settings.ts'
+import { authorize, isStale } from './digest.ts'
+import {
+  challengeOf,
+  headerOf,
+  isSuccess,
+  type SipHeaders,
+  type SipRequest,
+  type SipResponse,
+} from './message.ts'
+import type { SipSocket } from './socket.ts'
+
+/** Asterisk forgets the publication after a day. The next request then begins a new one. */
+const expiresS = 86_400
+
+type OnResponse = (response: SipResponse) => void
+
+export interface PublicationOptions {
+  readonly socket: SipSocket
+  /** The event package. */
+  readonly event: string
+  /** Such as `sip:lampfield@127.0.0.1:5060`. */
+  readonly uri: string
+  readonly credentials?: Credentials | undefined
+}
+
+export class Publication {
+  readonly #options: PublicationOptions
+  readonly #from: string
+  #callId = randomUUID()
+  #sequence = 0
+  #entityTag: string | undefined
+  #challenge: { readonly header: string; nonceCount: number } | undefined
+  #cancelRequest: Cancel | undefined
+
+  constructor(options: PublicationOptions) {
+    this.#options = options
+    this.#from = `<${options.uri}>;tag=${randomUUID()}`
+  }
+
+  get isBusy(): boolean {
+    return this.#cancelRequest !== undefined
+  }
+
+  /** Publishes a state as JSON. */
+  publish(state: object, onResponse: OnResponse): void {
+    this.#sendPublish(JSON.stringify(state), onResponse)
+  }
+
+  /** Succeeds if Asterisk still knows and accepts the publication. */
+  refresh(onResponse: OnResponse): void {
+    this.#sendPublish('', onResponse)
+  }
+
+  /**
+   * Tests only whether Asterisk runs. A CANCEL that matches no request gets 481, and is never
+   * authenticated (RFC 3261, 9.2 and 22.1).
+   */
+  ping(onResponse: OnResponse): void {
+    const { uri } = this.#options
+    const headers: SipHeaders = [
+      ['from', this.#from],
+      ['to', `<${uri}>`],
+      ['call-id', randomUUID()],
+      ['cseq', '1 CANCEL'],
+    ]
+    this.#request({ method: 'CANCEL', uri, headers, body: '' }, onResponse)
+  }
+
+  cancel(): void {
+    this.#cancelRequest?.()
+    this.#cancelRequest = undefined
+  }
+
+  #request(request: SipRequest, onResponse: OnResponse): void {
+    this.#cancelRequest = this.#options.socket.request(request, (response) => {
+      this.#cancelRequest = undefined
+      onResponse(response)
+    })
+  }
+
+  #sendPublish(body: string, onResponse: OnResponse): void {
+    const { uri } = this.#options
+    this.#request({ method: 'PUBLISH', uri, headers: this.#nextHeaders(), body }, (response) => {
+      // Asterisk has restarted, or the publication has expired.
+      if (response.status === 412 && this.#entityTag !== undefined && body !== '') {
+        this.#entityTag = undefined
+        this.#callId = randomUUID()
+        return this.#sendPublish(body, onResponse)
+      }
+      if (this.#acceptChallenge(response)) return this.#sendPublish(body, onResponse)
+
+      if (isSuccess(response)) this.#entityTag = headerOf(response, 'sip-etag')
+      onResponse(response)
+    })
+  }
+
+  #nextHeaders(): SipHeaders {
+    const { uri, event, credentials } = this.#options
+    this.#sequence += 1
+    const headers: [string, string][] = [
+      ['from', this.#from],
+      ['to', `<${uri}>`],
+      ['call-id', this.#callId],
+      ['cseq', `${this.#sequence} PUBLISH`],
+      ['event', event],
+      ['expires', String(expiresS)],
+      ['content-type', 'application/json'],
+    ]
+    if (this.#entityTag !== undefined) headers.push(['sip-if-match', this.#entityTag])
+
+    if (this.#challenge !== undefined && credentials !== undefined) {
+      this.#challenge.nonceCount += 1
+      const { header, nonceCount } = this.#challenge
+      const authorization = authorize(header, { method: 'PUBLISH', uri, credentials, nonceCount })
+      if (authorization !== undefined) headers.push(['authorization', authorization])
+    }
+    return headers
+  }
+
+  /** Returns whether the request should be repeated with the challenge of this response. */
+  #acceptChallenge(response: SipResponse): boolean {
+    const header = challengeOf(response)
+    if (header === undefined || this.#options.credentials === undefined) return false
+
+    const areCredentialsWrong = this.#challenge?.nonceCount === 1 && !isStale(header)
+    this.#challenge = areCredentialsWrong ? undefined : { header, nonceCount: 0 }
+    return !areCredentialsWrong
+  }
+}

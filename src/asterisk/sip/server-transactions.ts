@@ -1,0 +1,42 @@
+/**
+ * Non-INVITE server transactions (RFC 3261, 17.2.2). A retransmitted request gets the same
+ * response, and has no other effect.
+ */
+import type { Address } from '../settings.ts'
+import { headerOf, type SipRequest } from './message.ts'
+
+/** Asterisk has two publications, with one request in flight for each, and sends some messages. */
+const transactionsMax = 16
+
+export interface Datagram {
+  readonly text: string
+  readonly to: Address
+}
+
+export class ServerTransactions {
+  /** The last completed transaction of each Call-ID, oldest first. */
+  readonly #completed = new Map<string, { readonly via: string; readonly response: Datagram }>()
+
+  /** The response that this request has already got, if it is a retransmission. */
+  responseTo(request: SipRequest): Datagram | undefined {
+    const { callId, via } = identify(request)
+    const transaction = this.#completed.get(callId)
+    return transaction?.via === via ? transaction.response : undefined
+  }
+
+  complete(request: SipRequest, response: Datagram): void {
+    const { callId, via } = identify(request)
+    this.#completed.delete(callId)
+    this.#completed.set(callId, { via, response })
+
+    for (const oldest of this.#completed.keys()) {
+      if (this.#completed.size <= transactionsMax) break
+      this.#completed.delete(oldest)
+    }
+  }
+}
+
+const identify = (request: SipRequest): { callId: string; via: string } => ({
+  callId: headerOf(request, 'call-id') ?? '',
+  via: headerOf(request, 'via') ?? '',
+})

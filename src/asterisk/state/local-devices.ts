@@ -1,0 +1,230 @@
+/**
+ * Reconciles the device states that Asterisk has under its own entity ID. Asterisk reports these,
+ * also when the node has set them. The owner of a device decides in which direction its state goes.
+ */
+import type { Log } from '../../cluster/environment.ts'
+import type { DeviceState } from '../../model/device-state.ts'
+import type { NightMode } from '../astdb/night-mode.ts'
+import { actionOf, seedTime, type Action } from '../reconciler/action.ts'
+import { Ledger } from '../reconciler/ledger.ts'
+import { logReport, timeOfChange, verdictOf, type Report } from '../reconciler/report.ts'
+import type { Journal } from '../storage/journal.ts'
+import type { DeviceStates } from '../storage/saved-states.ts'
+import { noState, sendState, type DeviceContext } from './device-context.ts'
+import { Ownership } from './ownership.ts'
+
+/** Asterisk creates such a device for each call, and leaves it idle for ever afterwards. */
+const perCallDevice = /^(AudioSocket|MulticastRTP|UnicastRTP)\//i
+
+export interface LocalDevicesOptions extends DeviceContext {
+  readonly journal: Journal
+  readonly nightMode: NightMode
+  readonly log: Log
+}
+
+export class LocalDevices {
+  readonly #options: LocalDevicesOptions
+  readonly #ownership: Ownership
+  readonly #ledger: Ledger<DeviceState>
+  /** The devices that Asterisk has reported since the node last sent them. */
+  readonly #reportedSinceSent = new Set<string>()
+
+  constructor(options: LocalDevicesOptions) {
+    const ownership = new Ownership(options)
+    this.#options = options
+    this.#ownership = ownership
+    this.#ledger = new Ledger(options.journal, (device) => ownership.ownerOf(device) !== 'asterisk')
+  }
+
+  /** The number of devices for which Asterisk has a state. */
+  get count(): number {
+    const records = this.#ledger.keys().map((device) => this.#ledger.get(device))
+    return records.filter(({ observed }) => observed !== undefined).length
+  }
+
+  /** The states that came from Asterisk. */
+  snapshot(): DeviceStates {
+    return [...this.#ownership.copied]
+  }
+
+  /** Publishes the snapshot of a planned restart. Asterisk corrects it soon. */
+  restore(snapshot: DeviceStates): void {
+    const { filter } = this.#options
+    this.#ledger.restore()
+
+    for (const [device, state] of snapshot) {
+      if (!filter.isAccepted(device) || filter.isSharedSwitch(device)) continue
+      this.#ledger.update(device, { observed: state })
+      this.#ownership.copyToCluster(device, state)
+    }
+  }
+
+  // From Asterisk to the cluster
+
+  onReport(device: string, report: Report): void {
+    const { cluster, filter, log } = this.#options
+    const owner = this.#ownership.ownerOf(device)
+    const state = stateOf(device, report)
+    if (!filter.isAccepted(device)) {
+      if (owner !== 'asterisk' && filter.isSent(device)) this.#observe(device, state)
+      return logReport(log, device, report.value, { kind: 'ignored', rule: 'filtered' })
+    }
+
+    const before = this.#ledger.get(device)
+    const verdict = verdictOf(report, before)
+    logReport(log, device, report.value, verdict)
+    this.#observe(device, state)
+
+    if (owner === 'cluster') {
+      const isSet = verdict.kind === 'change' && state !== noState
+      if (isSet) cluster.publish(device, state, { time: timeOfChange(report, before) })
+    } else if (
+      verdict.kind === 'change' ||
+      (verdict.kind === 'repetition' && owner === 'asterisk')
+    ) {
+      this.#ownership.releaseClaim(device)
+      this.#ownership.copyToCluster(device, state)
+      // A state that the node has sent a moment ago can still overwrite this one.
+      if (report.isLive && before.unacknowledged.length > 0) this.#ensureState(device, state)
+    }
+    this.reconcile(device)
+  }
+
+  /** Asterisk saves a `Custom:` state only if it has set it, so it can start with any old one. */
+  onAsteriskRestart(): void {
+    for (const device of this.#ledger.keys()) {
+      this.#ownership.releaseClaim(device)
+      this.#ledger.update(device, { observed: undefined })
+    }
+  }
+
+  /** The devices that Asterisk has not reported do not exist any more. */
+  onCaughtUp(reported: ReadonlySet<string>): void {
+    this.#reportedSinceSent.clear()
+    for (const device of this.#ledger.keys()) {
+      const observed = reported.has(device) ? this.#ledger.get(device).observed : undefined
+      this.#ledger.update(device, { observed, unacknowledged: [] })
+    }
+    for (const device of this.#ownership.copied.keys()) {
+      if (!reported.has(device)) this.#ownership.copyToCluster(device, noState)
+    }
+
+    this.#reconcileAll()
+  }
+
+  /** The states of phones end with their Asterisk. Those that programs have set stay. */
+  onAsteriskLost(): void {
+    for (const device of this.#ownership.copied.keys()) {
+      this.#ownership.copyToCluster(device, noState)
+    }
+    for (const device of this.#ledger.keys()) {
+      if (this.#ownership.ownerOf(device) !== 'asterisk') continue
+      this.#ledger.update(device, { observed: undefined })
+    }
+  }
+
+  #observe(device: string, state: DeviceState): void {
+    if (this.#ledger.get(device).unacknowledged.length > 0) this.#reportedSinceSent.add(device)
+    this.#ledger.update(device, { observed: state === noState ? undefined : state })
+  }
+
+  // From the cluster to Asterisk
+
+  onOwnEntry(device: string): void {
+    this.#ownership.onOwnEntry(device)
+    this.reconcile(device)
+  }
+
+  /** A switch that no server has set can be seeded now. */
+  onJoined(): void {
+    for (const device of this.#knownSwitches()) this.reconcile(device)
+  }
+
+  /** The node stops and withdraws this state. Its next run must not take the echo for a change. */
+  expectWithdrawal(device: string): void {
+    this.#ledger.expectEcho(device, noState)
+  }
+
+  /** Does nothing until the link is in step, because Asterisk may have a newer state. */
+  reconcile(device: string): void {
+    const { link, cluster } = this.#options
+    if (!link.isInStep || cluster.isClosed) return
+
+    const owner = this.#ownership.ownerOf(device)
+    if (owner === 'cluster') this.#reconcileSwitch(device)
+    else if (owner === 'program') this.#reconcileProgramState(device)
+  }
+
+  #reconcileAll(): void {
+    const { node, cluster, filter } = this.#options
+    const devices = new Set([...this.#knownSwitches(), ...this.#ownership.claimedDevices()])
+    for (const { entity, key } of cluster.entries()) {
+      if (entity === node.entity || filter.isSharedSwitch(key)) devices.add(key)
+    }
+    for (const device of devices) this.reconcile(device)
+  }
+
+  #reconcileSwitch(device: string): void {
+    const { cluster, filter, nightMode } = this.#options
+    const desired = cluster.hasTombstone(device) ? noState : cluster.get(device)
+    const action = this.#actionFor(device, desired)
+
+    if (action.kind === 'seed') cluster.publish(device, action.value, { time: seedTime })
+    else if (action.kind === 'confirm' && desired !== noState) {
+      this.#ledger.update(device, { syncedTime: cluster.timeOf(device) })
+    }
+
+    if (desired === undefined || !filter.isSent(device)) return
+    nightMode.followLamp(device, desired)
+    if (action.kind === 'send') this.#send(device, action.value)
+  }
+
+  #reconcileProgramState(device: string): void {
+    const { cluster, filter } = this.#options
+    if (!filter.isSent(device)) return
+
+    const desired = cluster.own(device) ?? noState
+    const action = this.#actionFor(device, desired)
+    if (desired !== noState) this.#ownership.addClaim(device)
+    else if (action.kind === 'confirm') this.#ownership.releaseClaim(device)
+
+    if (action.kind === 'send') this.#send(device, action.value)
+  }
+
+  #ensureState(device: string, state: DeviceState): void {
+    if (this.#actionFor(device, state).kind === 'send') this.#send(device, state)
+  }
+
+  #actionFor(device: string, desired: DeviceState | undefined): Action<DeviceState> {
+    const { cluster, filter } = this.#options
+    const { observed = noState, unacknowledged } = this.#ledger.get(device)
+    const canSeed =
+      observed !== noState && filter.isAccepted(device) && cluster.own(device) === undefined
+    return actionOf({ desired, observed, unacknowledged, canSeed, hasJoined: cluster.hasJoined })
+  }
+
+  /** Asterisk need not echo a state, so a marker behind it is the acknowledgement. */
+  #send(device: string, state: DeviceState): void {
+    const { node, link } = this.#options
+    const expected = this.#ledger.expectEcho(device, state)
+    this.#reportedSinceSent.delete(device)
+
+    const onMarker = (): void => {
+      if (!this.#ledger.acknowledge(device, expected)) return
+      // An Asterisk that ignores the device would be sent its state for ever.
+      const wasReported = this.#reportedSinceSent.delete(device)
+      if (wasReported) this.reconcile(device)
+    }
+    const slot = { entity: node.entity, device }
+    sendState(this.#options, slot, state, () => link.afterQueuedReports(onMarker))
+  }
+
+  #knownSwitches(): string[] {
+    return this.#ledger.keys().filter((device) => this.#options.filter.isSharedSwitch(device))
+  }
+}
+
+function stateOf(device: string, { value }: Report): DeviceState {
+  const hasCallEnded = value === 'NOT_INUSE' && perCallDevice.test(device)
+  return hasCallEnded ? noState : (value as DeviceState)
+}

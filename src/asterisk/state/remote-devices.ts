@@ -1,0 +1,73 @@
+/**
+ * Sends the device states of other servers to Asterisk, each under the entity ID of its server.
+ * Asterisk never reports these, so there is no observed value, and every state is sent.
+ */
+import type { DeviceState } from '../../model/device-state.ts'
+import { slotKey, type DeviceSlot } from '../storage/sent-states.ts'
+import { noState, sendState, type DeviceContext } from './device-context.ts'
+
+/**
+ * From 20.21, 22.11 and 23.5 on, a hint takes UNKNOWN for idle and does not ask the device. So the
+ * phone of another server is withdrawn as INVALID, which its driver would answer too. Any state
+ * that this Asterisk has for the same name outranks it.
+ */
+const phone = /^(PJSIP|SIP|IAX2)\//i
+
+export class RemoteDevices {
+  readonly #context: DeviceContext
+
+  constructor(context: DeviceContext) {
+    this.#context = context
+  }
+
+  send(slot: DeviceSlot, state: DeviceState): void {
+    if (state === noState) return this.withdraw(slot)
+    if (!this.#canSend) return
+
+    this.#context.sentStates.add(slot)
+    sendState(this.#context, slot, state)
+  }
+
+  withdraw(slot: DeviceSlot): void {
+    if (!this.#canSend) return
+
+    const { node, sentStates } = this.#context
+    const isRemotePhone = phone.test(slot.device) && slot.entity !== node.entity
+    const state = isRemotePhone ? 'INVALID' : noState
+    sendState(this.#context, slot, state, () => sentStates.delete(slot))
+  }
+
+  /** Sends all desired states, and withdraws the others. */
+  resync(): void {
+    for (const { slot, state } of this.#desired()) this.send(slot, state)
+    this.withdrawStale()
+  }
+
+  /** Withdraws what this run or an earlier one has sent, and no live server reports now. */
+  withdrawStale(): void {
+    const { node, cluster, sentStates } = this.#context
+    if (!cluster.hasJoined) return
+
+    const desired = new Set(Array.from(this.#desired(), ({ slot }) => slotKey(slot)))
+    for (const slot of sentStates.list()) {
+      if (slot.entity !== node.entity && !desired.has(slotKey(slot))) this.withdraw(slot)
+    }
+  }
+
+  *#desired(): Generator<{ slot: DeviceSlot; state: DeviceState }> {
+    const { node, cluster, filter } = this.#context
+    for (const { entity, key: device, value: state, counted } of cluster.entries()) {
+      if (!counted || entity === node.entity || filter.isSharedSwitch(device)) continue
+      if (filter.isSent(device)) yield { slot: { entity, device }, state }
+    }
+  }
+
+  /**
+   * Asterisk would take a state with its own entity ID for its own. One that has caught up without
+   * any report will never show that ID.
+   */
+  get #canSend(): boolean {
+    const { link, identity } = this.#context
+    return link.publisher.isOpen && (!identity.isUncertain || link.isInStep)
+  }
+}

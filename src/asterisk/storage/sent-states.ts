@@ -1,0 +1,45 @@
+/**
+ * The device states that were sent to Asterisk and not withdrawn yet. Asterisk never expires them,
+ * and cannot list them, so the node must remember them across a crash.
+ */
+import type { EntityId } from '../../model/entity-id.ts'
+import type { Journal } from './journal.ts'
+
+/** Asterisk has one state of a device for each server. */
+export interface DeviceSlot {
+  readonly entity: EntityId
+  readonly device: string
+}
+
+export const slotKey = ({ entity, device }: DeviceSlot): string => `${entity} ${device}`
+
+export class SentStates {
+  readonly #journal: Journal
+
+  constructor(journal: Journal) {
+    this.#journal = journal
+  }
+
+  get size(): number {
+    return this.#journal.size
+  }
+
+  list(): DeviceSlot[] {
+    return this.#journal.entries().map(([key]) => {
+      const space = key.indexOf(' ')
+      return { entity: key.slice(0, space), device: key.slice(space + 1) }
+    })
+  }
+
+  has(slot: DeviceSlot): boolean {
+    return this.#journal.has(slotKey(slot))
+  }
+
+  add(slot: DeviceSlot): void {
+    this.#journal.set(slotKey(slot))
+  }
+
+  delete(slot: DeviceSlot): void {
+    this.#journal.delete(slotKey(slot))
+  }
+}

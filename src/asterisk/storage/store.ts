@@ -1,0 +1,92 @@
+/** The files in which a bridge persists what it knows of its Asterisk. */
+import type { Clock, Log } from '../../cluster/environment.ts'
+import type { Problems } from '../problems.ts'
+import type { Files } from './files.ts'
+import { Journal } from './journal.ts'
+import { SavedStates } from './saved-states.ts'
+import { SentStates } from './sent-states.ts'
+
+export interface StoreOptions {
+  /** All file names begin with this path. Without it, nothing is saved. */
+  readonly path: string | undefined
+  readonly files: Files
+  readonly problems: Problems
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class Store {
+  readonly sentStates: SentStates
+  readonly savedStates: SavedStates
+  /** The ledger of the devices that a program or the cluster owns. */
+  readonly devices: Journal
+  /** The ledger of the mailboxes. */
+  readonly mailboxes: Journal
+  /** The ledger of the AstDB keys. */
+  readonly astdb: Journal
+  /** Maps the node's default entity ID to the one that it adopted from Asterisk. */
+  readonly entities: Journal
+
+  readonly #options: StoreOptions
+  readonly #journals: Journal[] = []
+  /** The suffixes of the journals whose last read or write failed. */
+  readonly #failing = new Set<string>()
+
+  constructor(options: StoreOptions) {
+    const { files, clock, log } = options
+    this.#options = options
+
+    this.sentStates = new SentStates(this.#addJournal(''))
+    this.savedStates = new SavedStates(this.#pathOf('.own'), files, clock, log)
+    this.devices = this.#addJournal('.steered')
+    this.mailboxes = this.#addJournal('.counted')
+    this.astdb = this.#addJournal('.switched')
+    this.entities = this.#addJournal('.entities')
+  }
+
+  async load(): Promise<void> {
+    await Promise.all(this.#journals.map((journal) => journal.load()))
+  }
+
+  retryFailedWrites(): void {
+    for (const journal of this.#journals) journal.retry()
+  }
+
+  /** Resolves when everything is written. */
+  async close(): Promise<void> {
+    await Promise.all(this.#journals.map((journal) => journal.close()))
+  }
+
+  #pathOf(suffix: string): string | undefined {
+    const { path } = this.#options
+    return path === undefined ? undefined : path + suffix
+  }
+
+  #addJournal(suffix: string): Journal {
+    const journal = new Journal({
+      path: this.#pathOf(suffix),
+      files: this.#options.files,
+      onWritten: () => this.#onWritten(suffix),
+      onError: (error) => this.#onError(suffix, error),
+    })
+    this.#journals.push(journal)
+    return journal
+  }
+
+  /** The journals share a disk, and so one problem, which lasts until all are written again. */
+  #onError(suffix: string, error: Error): void {
+    const { problems } = this.#options
+    this.#failing.add(suffix)
+    if (problems.has('journal')) return
+
+    problems.raise(
+      'journal',
+      `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`,
+    )
+  }
+
+  #onWritten(suffix: string): void {
+    this.#failing.delete(suffix)
+    if (this.#failing.size === 0) this.#options.problems.clear('journal')
+  }
+}
