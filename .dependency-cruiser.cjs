@@ -65,6 +65,11 @@ module.exports = {
       ['storage', 'sip', 'reconciler', 'link', 'astdb', 'state'],
       ['problems', 'settings'],
     ),
+    ...layerRules(
+      'src/cli/setup',
+      ['inspect', 'check', 'plan', 'verify', 'apply'],
+      ['marks', 'programs', 'wait'],
+    ),
     ...Object.entries(owners).map(([room, packages]) =>
       error(
         `packages-of-${room}`,

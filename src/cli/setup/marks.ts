@@ -6,18 +6,18 @@
 const signature = 'by "lampfield asterisk setup"'
 
 /** The first line of a file that was missing. */
-export const madeLine: string = `; This file was made ${signature}`
+export const createdLine: string = `; This file was made ${signature}`
 
-const offPrefix = `; Switched off ${signature}: `
+const commentPrefix = `; Switched off ${signature}: `
 
 /** The first lines of a file that belongs to the setup alone. */
-export const ownHeader: string = `; Written ${signature}. "lampfield asterisk setup --undo" removes it.\n\n`
+export const generatedHeader: string = `; Written ${signature}. "lampfield asterisk setup --undo" removes it.\n\n`
 
 export const marked = (line: string): string => `${line} ; ${signature}`
 
 export const isMarked = (line: string): boolean => line.trimEnd().endsWith(`; ${signature}`)
 
-export const switchedOff = (line: string): string => offPrefix + line
+export const commentedOut = (line: string): string => commentPrefix + line
 
 /**
  * The lines as they were before the setup. Undefined for a file that it made, and to which nothing
@@ -25,9 +25,9 @@ export const switchedOff = (line: string): string => offPrefix + line
  */
 export function unmarked(lines: readonly string[]): string[] | undefined {
   const others = lines
-    .filter((line) => !isMarked(line) && line !== madeLine)
-    .map((line) => (line.startsWith(offPrefix) ? line.slice(offPrefix.length) : line))
-  return lines[0] === madeLine && others.join('').trim() === '' ? undefined : others
+    .filter((line) => !isMarked(line) && line !== createdLine)
+    .map((line) => (line.startsWith(commentPrefix) ? line.slice(commentPrefix.length) : line))
+  return lines[0] === createdLine && others.join('').trim() === '' ? undefined : others
 }
 
 /**

@@ -7,14 +7,15 @@ import type { ControlClient } from '../../control/client/client.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { CommandError } from '../command-error.ts'
 import type { Flags } from '../configuration/configuration.ts'
-import { followLogs } from './inspect/logs.ts'
+import type { Change } from '../files/draft.ts'
+import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
-import { makePlan } from './plan/plan.ts'
-import { survey } from './inspect/running-asterisk.ts'
+import { planSetup, type Plan } from './plan/plan.ts'
+import { inspectAsterisk } from './inspect/running-asterisk.ts'
 
 /** The node already says so if Asterisk hangs. */
-const consoleMaxMs = 5000
-/** A refused node asks every few seconds, so the reason stands this near the end of the log. */
+const consoleTimeoutMs = 5000
+/** A refused node retries every few seconds, so the reason is this near the end of the log. */
 const recentBytes = 50_000
 
 export async function asteriskStatus(
@@ -42,41 +43,60 @@ export async function setupAdvice(
     : []
 }
 
-/** Nothing if this user cannot ask Asterisk. */
+/** Finds nothing if this user cannot inspect Asterisk, which is usual without root. */
 async function diagnose(
   status: BridgeStatus | undefined,
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): Promise<string[]> {
   try {
-    const node = new NodeConf(flags, env)
-    const isWell = status !== undefined && status.problems.length === 0
-    // A connection that was made by hand, and works, need not be what the setup would make.
-    if (isWell && !node.isSetUp) return []
-    const { site, modules } = await makePlan(await survey(consoleMaxMs), node, {
-      held: status?.sipListen,
-    })
-    // The node learns a new port from Asterisk.
-    const withoutPort = (text = ''): string => text.replace(/^(asterisk = \S+):\d+/m, '$1')
-    const changes = site.draft.changes.filter(
-      ({ file, before, after }) =>
-        !(isWell && file === node.file && withoutPort(before) === withoutPort(after)),
-    )
-    // FreePBX sets the rights of all files of Asterisk at each start.
-    const lasting = changes.filter(({ before, after }) => before !== after || !site.isFreepbx)
-    const steps = [
-      ...lasting.map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`),
-      ...modules.map((name) => `load ${name}`),
-    ]
-    const again = `"lampfield asterisk setup" must run${node.isSetUp ? ' again' : ''}. Its plan: ${steps.join('. ')}.`
-    if (site.obstacles.length > 0) return site.obstacles
-    if (steps.length > 0) return [again]
-    if (status?.link !== 'refused') return []
-    const quote = await followLogs(site, recentBytes)
-    return [...quote([node.settings.sipListen.host]), ...site.suspects]
+    return await diagnoseConnection(status, new NodeConf(flags, env))
   } catch (error) {
-    const isExplained = error instanceof LampfieldError || error instanceof CommandError
-    if (isExplained || (error as NodeJS.ErrnoException).code === 'EACCES') return []
+    const isExpected = error instanceof LampfieldError || error instanceof CommandError
+    if (isExpected || (error as NodeJS.ErrnoException).code === 'EACCES') return []
     throw error
   }
+}
+
+async function diagnoseConnection(
+  status: BridgeStatus | undefined,
+  node: NodeConf,
+): Promise<string[]> {
+  const isHealthy = status?.problems.length === 0
+  // A connection that was configured by hand, and works, need not be what the setup would write.
+  if (isHealthy && !node.isSetUp) return []
+
+  const running = await inspectAsterisk(consoleTimeoutMs)
+  const plan = await planSetup(running, node, { boundAddress: status?.sipListen })
+  const { blockers, suspects } = plan.findings
+  if (blockers.length > 0) return blockers
+
+  const steps = neededSteps(plan, node, { isHealthy })
+  if (steps.length > 0) {
+    const again = node.isSetUp ? ' again' : ''
+    return [`"lampfield asterisk setup" must run${again}. Its plan: ${steps.join('. ')}.`]
+  }
+
+  if (status?.link !== 'refused') return []
+  const log = await LogTail.open(plan.pbx, recentBytes)
+  return [...log.quote([node.settings.sipListen.host]), ...suspects]
+}
+
+function neededSteps(
+  { pbx, draft, modules }: Plan,
+  node: NodeConf,
+  { isHealthy }: { readonly isHealthy: boolean },
+): string[] {
+  const withoutPort = (content = ''): string => content.replace(/^(asterisk = \S+):\d+/m, '$1')
+  const isNeeded = ({ file, before, after }: Change): boolean => {
+    // The node learns a new port from Asterisk.
+    if (isHealthy && file === node.file) return withoutPort(before) !== withoutPort(after)
+    // FreePBX resets the permissions of all files of Asterisk at each start.
+    return before !== after || !pbx.isFreepbx
+  }
+
+  return [
+    ...draft.changes.filter(isNeeded).map(({ file, reasons }) => `${file}: ${reasons.join('; ')}`),
+    ...modules.map((name) => `load ${name}`),
+  ]
 }

@@ -6,6 +6,8 @@
 import { join, resolve } from 'node:path'
 import type { Draft } from '../../files/draft.ts'
 
+export type FileReader = Pick<Draft, 'read' | 'list'>
+
 export interface Place {
   readonly file: string
   /** From 1. */
@@ -36,7 +38,7 @@ export interface AsteriskConf {
   readonly sections: readonly Section[]
   /** Each file as often as it is read. */
   readonly files: readonly string[]
-  /** Why Asterisk rejects all of it, as sentences. */
+  /** Why Asterisk rejects all of it. */
   readonly faults: readonly string[]
   /** False if a program adds sections, with `#exec`. */
   readonly isComplete: boolean
@@ -44,7 +46,7 @@ export interface AsteriskConf {
 
 export const placeText = ({ file, line }: Place): string => `${file}:${line}`
 
-/** The last line of a name counts. */
+/** The last line with a name wins. */
 export const variableOf = ({ variables }: Section, name: string): Variable | undefined =>
   variables.findLast((variable) => variable.name === name)
 
@@ -57,88 +59,143 @@ export const variablesIn = ({ sections }: AsteriskConf, name: string): Variable[
     .filter((section) => section.name.toLowerCase() === name)
     .flatMap(({ variables }) => variables)
 
+export const settingOf = (conf: AsteriskConf, section: string, name: string): string | undefined =>
+  variablesIn(conf, section).findLast((variable) => variable.name === name)?.value
+
 export const isTrue = (value = ''): boolean => /^(yes|true|y|t|1|on)$/i.test(value)
 
 /** A file that does not exist has no sections. */
-export function readAsteriskConf(draft: Draft, directory: string, name: string): AsteriskConf {
-  const sections: Section[] = []
-  const byName = new Map<string, Section[]>()
-  const templates = new Set<Section>()
-  const files: string[] = []
-  const faults: string[] = []
-  let isComplete = true
+export function readAsteriskConf(
+  reader: FileReader,
+  directory: string,
+  name: string,
+): AsteriskConf {
+  const parser = new ConfParser(reader, directory)
+  const file = join(directory, name)
+  if (reader.read(file) !== undefined) parser.parseFile(file)
+  return parser.result()
+}
 
-  function begin(title: string, options: readonly string[], place: Place): Section {
-    const named = (wanted: string): Section[] => byName.get(wanted.toLowerCase()) ?? []
-    const lacks = (what: string): void => {
-      if (isComplete) {
-        faults.push(
-          `${placeText(place)} needs a section [${what}] above it: add that section, or remove this one.`,
-        )
-      }
+const syntax = {
+  header: /^\[([^\]]*)\](?:\(([^)]*)\))?/,
+  directive: /^#(\S+)\s+["<]?(.*?)[">]?$/,
+  variable: /^([^#[][^=]*?)\s*=>?\s*(.*)$/s,
+}
+
+class ConfParser {
+  readonly #sections: Section[] = []
+  /** By their name in lower case. */
+  readonly #sectionsByName = new Map<string, Section[]>()
+  readonly #templates = new Set<Section>()
+  readonly #files: string[] = []
+  /** The file that is being parsed, and those that include it. */
+  readonly #includeStack: string[] = []
+  readonly #faults: string[] = []
+  #isComplete = true
+
+  constructor(
+    readonly reader: FileReader,
+    readonly directory: string,
+  ) {}
+
+  result(): AsteriskConf {
+    return {
+      sections: this.#sections.filter((section) => !this.#templates.has(section)),
+      files: this.#files,
+      faults: this.#faults,
+      isComplete: this.#isComplete,
     }
-    const section: Section = { name: title, place, end: place, variables: [] }
-    for (const option of options) {
-      if (option === '!') templates.add(section)
-      else if (option.startsWith('+')) {
+  }
+
+  parseFile(file: string): void {
+    this.#files.push(file)
+    this.#includeStack.push(file)
+
+    let section = this.#sections.at(-1)
+    for (const [index, line] of withoutComments(this.reader.read(file) ?? '').entries()) {
+      const place = { file, line: index + 1 }
+      if (line.startsWith('[')) section = this.#parseHeader(line, place) ?? section
+      else if (line.startsWith('#')) this.#parseDirective(line, place)
+      else this.#parseVariable(line, place, section)
+    }
+    this.#includeStack.pop()
+  }
+
+  /** Returns the section to which the next lines belong. */
+  #parseHeader(line: string, place: Place): Section | undefined {
+    const [, name, options] = syntax.header.exec(line) ?? []
+    if (name === undefined) {
+      this.#reject(place, 'lacks the "]" after the name of the section: add it')
+      return undefined
+    }
+
+    const section: Section = { name, place, end: place, variables: [] }
+    for (const option of options?.split(',') ?? []) {
+      if (option === '!') {
+        this.#templates.add(section)
+      } else if (option.startsWith('+')) {
         const [, type] = /\btype=\^?([\w-]+)/.exec(option) ?? []
-        const earlier = named(title).find(
-          (each) => type === undefined || variableOf(each, 'type')?.value === type,
-        )
-        if (earlier !== undefined) return earlier
-        lacks(title)
+        const continued = this.#requireSection(place, name, type)
+        if (continued !== undefined) return continued
       } else {
-        const [template] = named(option)
-        if (template === undefined) lacks(option)
-        else section.variables.push(...template.variables)
+        const template = this.#requireSection(place, option)
+        section.variables.push(...(template?.variables ?? []))
       }
     }
-    sections.push(section)
-    byName.set(title.toLowerCase(), [...named(title), section])
+
+    this.#sections.push(section)
+    this.#sectionsByName.set(name.toLowerCase(), [...this.#sectionsNamed(name), section])
     return section
   }
 
-  function include(verb: string, pattern: string, place: Place, chain: readonly string[]): void {
-    const found = matches(draft, resolve(directory, pattern))
-    if (found.length === 0 && verb === 'include') {
-      faults.push(
-        `${placeText(place)} includes ${pattern}, which does not exist: create the file, or remove the line.`,
-      )
-    } else if (found.some((file) => chain.includes(file))) {
-      faults.push(`${placeText(place)} includes a file that includes it again: remove the line.`)
-    } else for (const file of found) read(file, chain)
-  }
+  #parseDirective(line: string, place: Place): void {
+    const [, word = '', pattern = ''] = syntax.directive.exec(line) ?? []
+    const directive = word.toLowerCase()
+    if (directive === 'exec') this.#isComplete = false
+    if (directive !== 'include' && directive !== 'tryinclude') return
 
-  /** `chain` has the files that include this one. */
-  function read(file: string, chain: readonly string[]): void {
-    files.push(file)
-    let section = sections.at(-1)
-    for (const [index, text] of withoutComments(draft.read(file) ?? '').entries()) {
-      const place = { file, line: index + 1 }
-      const [, title, options] = /^\[([^\]]*)\](?:\(([^)]*)\))?/.exec(text) ?? []
-      const [, verb = '', pattern = ''] = /^#(\S+)\s+["<]?(.*?)[">]?$/.exec(text) ?? []
-      const [, key, value = ''] = /^([^#[][^=]*?)\s*=>?\s*(.*)$/s.exec(text) ?? []
-      if (title !== undefined) section = begin(title, options?.split(',') ?? [], place)
-      else if (/^(try)?include$/i.test(verb)) {
-        include(verb.toLowerCase(), pattern, place, [...chain, file])
-      } else if (verb.toLowerCase() === 'exec') isComplete = false
-      else if (text.startsWith('[')) {
-        faults.push(`${placeText(place)} lacks the "]" after the name of the section: add it.`)
-      } else if (key !== undefined && section !== undefined) {
-        section.variables.push({ name: key.toLowerCase(), written: key, value, place })
-        section.end = place
-      } else if (key !== undefined && isComplete) {
-        faults.push(`${placeText(place)} belongs to no section: write the section above it.`)
-      }
+    const files = glob(this.reader, resolve(this.directory, pattern))
+    if (files.length === 0 && directive === 'include') {
+      const remedy = 'create the file, or remove the line'
+      this.#reject(place, `includes ${pattern}, which does not exist: ${remedy}`)
+    } else if (files.some((file) => this.#includeStack.includes(file))) {
+      this.#reject(place, 'includes a file that includes it again: remove the line')
+    } else {
+      for (const file of files) this.parseFile(file)
     }
   }
 
-  if (draft.read(join(directory, name)) !== undefined) read(join(directory, name), [])
-  return {
-    sections: sections.filter((section) => !templates.has(section)),
-    files,
-    faults,
-    isComplete,
+  #parseVariable(line: string, place: Place, section: Section | undefined): void {
+    const [, written, value = ''] = syntax.variable.exec(line) ?? []
+    if (written === undefined) return
+
+    if (section !== undefined) {
+      section.variables.push({ name: written.toLowerCase(), written, value, place })
+      section.end = place
+    } else if (this.#isComplete) {
+      this.#reject(place, 'belongs to no section: write the section above it')
+    }
+  }
+
+  #requireSection(place: Place, name: string, type?: string): Section | undefined {
+    const section = this.#sectionsNamed(name).find(
+      (each) => type === undefined || variableOf(each, 'type')?.value === type,
+    )
+    if (section === undefined && this.#isComplete) {
+      this.#reject(
+        place,
+        `needs a section [${name}] above it: add that section, or remove this one`,
+      )
+    }
+    return section
+  }
+
+  #sectionsNamed(name: string): Section[] {
+    return this.#sectionsByName.get(name.toLowerCase()) ?? []
+  }
+
+  #reject(place: Place, reason: string): void {
+    this.#faults.push(`${placeText(place)} ${reason}.`)
   }
 }
 
@@ -161,19 +218,19 @@ function withoutComments(content: string): string[] {
     })
 }
 
-/** The files that a path with wildcards names. */
-function matches(draft: Draft, pattern: string): string[] {
+/** The files that match a path with wildcards. */
+function glob(reader: FileReader, pattern: string): string[] {
+  const expand = (directory: string, part: string): string[] => {
+    if (!/[*?[{]/.test(part)) return [part]
+    const wildcard = wildcardOf(part)
+    return reader.list(directory).filter((name) => wildcard.test(name))
+  }
+
   let paths = ['/']
   for (const part of pattern.split('/').slice(1)) {
-    const wildcard = /[*?[{]/.test(part) ? wildcardOf(part) : undefined
-    paths = paths.flatMap((path) =>
-      (wildcard === undefined
-        ? [part]
-        : draft.list(path).filter((name) => wildcard.test(name))
-      ).map((name) => join(path, name)),
-    )
+    paths = paths.flatMap((path) => expand(path, part).map((name) => join(path, name)))
   }
-  return paths.filter((path) => draft.read(path) !== undefined)
+  return paths.filter((path) => reader.read(path) !== undefined)
 }
 
 function wildcardOf(pattern: string): RegExp {

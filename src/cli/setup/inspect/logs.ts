@@ -1,59 +1,63 @@
-/** Quotes from the logs of Asterisk, which alone tell why it has refused something. */
+/** Quotes from the logs of Asterisk, which alone say why it has refused something. */
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { runConsole } from '../programs.ts'
 import { variablesIn } from './asterisk-conf.ts'
-import { asterisk } from './running-asterisk.ts'
-import type { Site } from '../plan/config-editor.ts'
+import type { Pbx } from './pbx.ts'
 
-/** So much of the end of a log is searched, and so many lines are quoted. */
-const logMaxBytes = 1_000_000
+/** At most this much of the end of a log is searched. */
+const searchMaxBytes = 1_000_000
 const quotesMax = 3
+/** The console truncates a path here. */
+const pathMaxBytes = 35
 
-/**
- * Begins to follow the logs, `backBytes` before their end. The result quotes the last complaints
- * that contain one of some words.
- */
-export async function followLogs(
-  site: Site,
-  backBytes: number,
-): Promise<(words: readonly string[]) => string[]> {
-  const sizeOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.size ?? 0
-  // The console shows 35 bytes of a path, and logger.conf has the rest.
-  const shown = ((await asterisk('logger show channels')).match(/^\/.{34}(?= File)/gm) ?? []).map(
-    (path) => path.trimEnd(),
-  )
-  const named = variablesIn(site.conf('logger.conf'), 'logfiles').map(({ written }) =>
-    resolve(site.running.logDirectory, written),
-  )
-  const files = [
-    ...new Set(
-      shown.flatMap((path) =>
-        path.length < 35 ? [path] : named.filter((file) => file.startsWith(path)),
-      ),
-    ),
-  ]
-  const begins = files.map((file) => Math.max(0, sizeOf(file) - backBytes))
-  return (words) => {
-    const lines = files.flatMap((file, index) =>
-      readPart(file, begins[index]!, sizeOf(file)).split('\n'),
-    )
-    const complaints = lines.flatMap(
-      (line) => /\b(?:NOTICE|WARNING|ERROR)\[\S* (.*)/.exec(line)?.slice(1) ?? [],
-    )
-    const telling = complaints.filter((text) => words.some((word) => text.includes(word)))
-    // Each request has another Call-ID.
-    return [
-      ...new Set(telling.map((text) => `Asterisk logs: ${text.replace(/ \(callid: [^)]*\)/, '')}`)),
-    ].slice(-quotesMax)
+export class LogTail {
+  /** Where the tail of each file begins. */
+  readonly #offsets: ReadonlyMap<string, number>
+
+  private constructor(offsets: ReadonlyMap<string, number>) {
+    this.#offsets = offsets
+  }
+
+  /** Begins `backBytes` before the current end of each log. */
+  static async open(pbx: Pbx, backBytes = 0): Promise<LogTail> {
+    const files = await findLogFiles(pbx)
+    return new LogTail(new Map(files.map((file) => [file, Math.max(0, sizeOf(file) - backBytes)])))
+  }
+
+  /** The last notices, warnings and errors that contain one of these strings. */
+  quote(strings: readonly string[]): string[] {
+    const quotes = [...this.#offsets]
+      .flatMap(([file, offset]) => readFrom(file, offset).split('\n'))
+      .flatMap((line) => /\b(?:NOTICE|WARNING|ERROR)\[\S* (.*)/.exec(line)?.[1] ?? [])
+      .filter((message) => strings.some((string) => message.includes(string)))
+      // Each request has another Call-ID.
+      .map((message) => `Asterisk logs: ${message.replace(/ \(callid: [^)]*\)/, '')}`)
+    return [...new Set(quotes)].slice(-quotesMax)
   }
 }
 
-function readPart(file: string, begin: number, end: number): string {
-  if (end <= begin) return ''
-  const bytes = Buffer.alloc(Math.min(end - begin, logMaxBytes))
+async function findLogFiles(pbx: Pbx): Promise<string[]> {
+  const configured = variablesIn(pbx.readConf('logger.conf'), 'logfiles').map(({ written }) =>
+    resolve(pbx.running.logDirectory, written),
+  )
+  const channels = await runConsole('logger show channels')
+  const paths = (channels.match(/^\/.{34}(?= File)/gm) ?? []).map((path) => path.trimEnd())
+  return paths.flatMap((path) =>
+    path.length < pathMaxBytes ? [path] : configured.filter((file) => file.startsWith(path)),
+  )
+}
+
+const sizeOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.size ?? 0
+
+function readFrom(file: string, offset: number): string {
+  const size = sizeOf(file)
+  if (size <= offset) return ''
+
+  const bytes = Buffer.alloc(Math.min(size - offset, searchMaxBytes))
   const descriptor = openSync(file, 'r')
   try {
-    readSync(descriptor, bytes, 0, bytes.length, end - bytes.length)
+    readSync(descriptor, bytes, 0, bytes.length, size - bytes.length)
   } finally {
     closeSync(descriptor)
   }

@@ -2,13 +2,13 @@
  * The two UDP addresses between which Asterisk and its node talk. Neither takes a port that another
  * program has or will want.
  */
-import { createSocket } from 'node:dgram'
 import { isIPv6 } from 'node:net'
 import { addressText, type Address, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import { placeText, sectionsOfType, variableOf, type Section } from '../inspect/asterisk-conf.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Transport } from '../inspect/running-asterisk.ts'
-import type { Site } from './config-editor.ts'
+import { probePort } from '../inspect/udp.ts'
+import type { ConfigEditor } from './config-editor.ts'
 
 /**
  * Where the node listens, if the port is free. Asterisk knows the node by this host, which no trunk
@@ -22,115 +22,158 @@ const usualListen: Address = { host: '127.0.0.70', port: 5070 }
  */
 const sparePort = 5770
 
-export interface Addresses {
-  readonly sipListen: Address
-  readonly asterisk: Address
-  /** The transport that Asterisk must publish by, if it has a choice. */
-  readonly transport: string | undefined
-  /**
-   * The section of a transport for the node alone, if Asterisk has no other. Otherwise it is empty.
-   */
-  readonly transportConf: string
+export interface TransportPlan {
+  /** The transport that Asterisk must publish through, if it has a choice. */
+  readonly transport?: string
+  /** The section of a transport for the node alone, if Asterisk has no other. */
+  readonly transportConf?: string
 }
 
-/** `held` is where the node listens now, if it runs with a bridge. */
+interface AsteriskAddress extends TransportPlan {
+  readonly asterisk: Address
+}
+
+/** `boundAddress` is where the node listens now, if it runs with a bridge. */
 export async function planAddresses(
-  site: Site,
+  editor: ConfigEditor,
   node: NodeConf,
-  held: string | undefined,
-): Promise<Addresses> {
-  const { settings } = node
-  const isOwn = ({ name }: Transport): boolean => name.startsWith(`${settings.name}-udp-`)
-  const configured = sectionsOfType(site.conf('pjsip.conf'), 'transport').map((section) => ({
-    section,
-    ...transportOf(section),
-  }))
-  const running = site.running.transports.filter(isUdp)
-  const usable = running.filter((transport) => !isOwn(transport))
-  // A reload starts these, and so does the next start of Asterisk.
-  for (const { section, ...transport } of configured) {
-    if (
-      !isUdp(transport) ||
-      isOwn(transport) ||
-      running.some(({ name }) => name === transport.name)
-    ) {
-      continue
-    }
-    const refusal = await bindRefusal(transport)
-    if (
-      refusal === undefined ||
-      (refusal === 'EADDRINUSE' && held?.endsWith(`:${transport.port}`) === true)
-    ) {
-      usable.push(transport)
-    } else if (refusal === 'EADDRINUSE') {
-      site.obstacles.push(
-        `The transport [${transport.name}] at ${placeText(section.place)} does not run, because port ${transport.port} is taken. At the next ` +
-          'start it can take this port from chan_sip and its phones: remove the section, or give it another port with "bind".',
-      )
-    }
-  }
-  const wanted: Address[] = [...configured, ...running].filter((transport) => isUdp(transport))
-  const rivalOf = (address: Address): Address | undefined =>
-    wanted.find((other) => other.port === address.port && covers(other, address))
-  const isFree = async (address: Address): Promise<boolean> =>
-    rivalOf(address) === undefined &&
-    (addressText(address) === held || (await bindRefusal(address)) !== 'EADDRINUSE')
-  const spare = async (host: string): Promise<Address> => {
-    let port = sparePort
-    while (!(await isFree({ host, port }))) port++
-    return { host, port }
+  boundAddress: string | undefined,
+): Promise<AsteriskAddress & { readonly sipListen: Address }> {
+  const planner = new AddressPlanner(editor, node, boundAddress)
+  const transports = await planner.findUsableTransports()
+  const sipListen = await planner.chooseNodeAddress()
+  return { sipListen, ...(await planner.chooseAsteriskAddress(transports)) }
+}
+
+/** Whether the setup has added this transport. */
+export const isOwnTransport = ({ name }: Transport, settings: AsteriskSettings): boolean =>
+  name.startsWith(`${settings.name}-udp-`)
+
+class AddressPlanner {
+  /** The UDP transports in pjsip.conf. */
+  readonly #configured: readonly (Transport & Pick<Section, 'place'>)[]
+  /** The UDP transports that run. */
+  readonly #running: readonly Transport[]
+  /** The addresses that are in use, or will be. */
+  readonly #reserved: Address[]
+
+  constructor(
+    readonly editor: ConfigEditor,
+    readonly node: NodeConf,
+    readonly boundAddress: string | undefined,
+  ) {
+    const { pbx } = editor
+    this.#configured = sectionsOfType(pbx.readConf('pjsip.conf'), 'transport')
+      .map((section) => ({ ...transportOf(section), place: section.place }))
+      .filter(isUdp)
+    this.#running = pbx.running.transports.filter(isUdp)
+    this.#reserved = [...this.#configured, ...this.#running]
   }
 
-  const listenSource = node.chosenAt('sip_listen')
-  let sipListen =
-    listenSource !== undefined || node.isWritten('sip_listen') ? settings.sipListen : usualListen
-  if (!(await isFree(sipListen))) {
-    const other = await spare(usualListen.host)
-    if (listenSource === undefined) sipListen = other
-    else {
-      site.obstacles.push(
-        `${listenSource}: port ${sipListen.port} is taken. Remove sip_listen, or set it to ${addressText(other)}.`,
-      )
-    }
-  }
-  wanted.push(sipListen)
+  /** The administrator's transports that run, or that the reload will start. */
+  async findUsableTransports(): Promise<Transport[]> {
+    const { settings } = this.node
+    const usable = this.#running.filter((transport) => !isOwnTransport(transport, settings))
 
-  const asteriskSource = node.chosenAt('asterisk')
-  const best = asteriskSource === undefined ? nearest(usable) : named(usable, settings)
-  if (best !== undefined) {
-    const asterisk =
-      asteriskSource === undefined
-        ? { host: best.host.replace('0.0.0.0', '127.0.0.1'), port: best.port }
-        : settings.asterisk
-    const hasChoice = [...usable, ...running].some(
+    for (const transport of this.#configured) {
+      const { name, port, place } = transport
+      const isRunning = this.#running.some((each) => each.name === name)
+      if (isRunning || isOwnTransport(transport, settings)) continue
+
+      const state = await probePort(transport)
+      if (state === 'unavailable') continue
+      if (state === 'free' || this.boundAddress?.endsWith(`:${port}`) === true) {
+        usable.push(transport)
+      } else {
+        this.#block(
+          `The transport [${name}] at ${placeText(place)} does not run, because port ${port} is ` +
+            'taken. At the next start it can take this port from chan_sip and its phones: ' +
+            'remove the section, or give it another port with "bind".',
+        )
+      }
+    }
+    return usable
+  }
+
+  async chooseNodeAddress(): Promise<Address> {
+    const source = this.node.chosenAt('sip_listen')
+    const isSet = source !== undefined || this.node.isGenerated('sip_listen')
+    let address = isSet ? this.node.settings.sipListen : usualListen
+
+    if (!(await this.#isFree(address))) {
+      const spare = await this.#findFreePort(usualListen.host)
+      if (source === undefined) {
+        address = spare
+      } else {
+        const remedy = `Remove sip_listen, or set it to ${addressText(spare)}`
+        this.#block(`${source}: port ${address.port} is taken. ${remedy}.`)
+      }
+    }
+    this.#reserved.push(address)
+    return address
+  }
+
+  async chooseAsteriskAddress(usable: readonly Transport[]): Promise<AsteriskAddress> {
+    const { settings } = this.node
+    const source = this.node.chosenAt('asterisk')
+    const best = source === undefined ? nearestTransport(usable) : chosenTransport(usable, settings)
+    if (best === undefined && source !== undefined) {
+      const address = addressText(settings.asterisk)
+      this.#block(`${source}: Asterisk has no UDP transport at ${address}. Remove this setting.`)
+    }
+    if (best === undefined) return this.#addTransport()
+
+    const local = { host: best.host.replace('0.0.0.0', '127.0.0.1'), port: best.port }
+    const asterisk = source === undefined ? local : settings.asterisk
+    const hasChoice = [...usable, ...this.#running].some(
       (other) => other !== best && isIPv6(other.host) === isIPv6(best.host),
     )
-    return { sipListen, asterisk, transport: hasChoice ? best.name : undefined, transportConf: '' }
+    return hasChoice ? { asterisk, transport: best.name } : { asterisk }
   }
-  if (asteriskSource !== undefined) {
-    site.obstacles.push(
-      `${asteriskSource}: Asterisk has no UDP transport at ${addressText(settings.asterisk)}. Remove this setting.`,
-    )
-  }
-  // Asterisk calls phones by the first UDP transport in its files. In FreePBX that would be this
-  // one, also after udp was switched on.
-  if (site.isFreepbx) {
-    site.obstacles.push(
-      'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open Settings > Asterisk SIP Settings > SIP Settings ' +
-        '[chan_pjsip], switch udp on, apply the configuration, and restart Asterisk.',
-    )
-  }
-  const { host, port } = running.find(isOwn) ?? (await spare('127.0.0.1'))
-  // A transport keeps its port until Asterisk ends, so another port needs another name.
-  const transport = `${settings.name}-udp-${port}`
-  const transportConf = `
+
+  async #addTransport(): Promise<AsteriskAddress> {
+    // Asterisk calls phones through the first UDP transport in its files. In FreePBX that would be
+    // this one, even after udp is enabled there.
+    if (this.editor.pbx.isFreepbx) {
+      this.#block(
+        'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open ' +
+          'Settings > Asterisk SIP Settings > SIP Settings [chan_pjsip], switch udp on, apply ' +
+          'the configuration, and restart Asterisk.',
+      )
+    }
+
+    const { settings } = this.node
+    const existing = this.#running.find((transport) => isOwnTransport(transport, settings))
+    const { host, port } = existing ?? (await this.#findFreePort('127.0.0.1'))
+    // A transport holds its port until Asterisk exits, so another port needs another name.
+    const transport = `${settings.name}-udp-${port}`
+    const transportConf = `
 ; Asterisk has no other UDP transport. When it gets one, run "lampfield asterisk setup" again: calls must not leave by this one.
 [${transport}]
 type=transport
 protocol=udp
 bind=${host}:${port}
 `
-  return { sipListen, asterisk: { host, port }, transport, transportConf }
+    return { asterisk: { host, port }, transport, transportConf }
+  }
+
+  async #findFreePort(host: string): Promise<Address> {
+    let port = sparePort
+    while (!(await this.#isFree({ host, port }))) port += 1
+    return { host, port }
+  }
+
+  async #isFree(address: Address): Promise<boolean> {
+    const isReserved = this.#reserved.some(
+      (other) => other.port === address.port && covers(other, address),
+    )
+    if (isReserved) return false
+    return addressText(address) === this.boundAddress || (await probePort(address)) !== 'in-use'
+  }
+
+  #block(message: string): void {
+    this.editor.findings.blockers.push(message)
+  }
 }
 
 const isUdp = ({ protocol }: Transport): boolean => protocol === 'udp'
@@ -139,16 +182,14 @@ const isUdp = ({ protocol }: Transport): boolean => protocol === 'udp'
 const covers = (socket: Address, { host }: Address): boolean =>
   [host, '::', ...(isIPv6(host) ? [] : ['0.0.0.0'])].includes(socket.host)
 
-/**
- * The node listens on IPv4. A transport on loopback is there whatever happens to the network cards.
- */
-function nearest(transports: readonly Transport[]): Transport | undefined {
+/** The node listens on IPv4. A transport on loopback does not depend on a network interface. */
+function nearestTransport(transports: readonly Transport[]): Transport | undefined {
   const four = transports.filter(({ host }) => !isIPv6(host))
   return four.find(({ host }) => /^(0\.0\.0\.0|127\.)/.test(host)) ?? four[0]
 }
 
 /** The transport that the administrator has named. The node learns another port from Asterisk. */
-function named(
+function chosenTransport(
   transports: readonly Transport[],
   { asterisk }: AsteriskSettings,
 ): Transport | undefined {
@@ -166,13 +207,4 @@ function transportOf(section: Section): Transport {
     host,
     port: Number(port),
   }
-}
-
-/** Why no program can listen at an address now, such as `EADDRINUSE`. */
-function bindRefusal({ host, port }: Address): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const socket = createSocket(isIPv6(host) ? 'udp6' : 'udp4')
-    socket.once('error', ({ code }: NodeJS.ErrnoException) => socket.close(() => resolve(code)))
-    socket.bind(port, host, () => socket.close(() => resolve(undefined)))
-  })
 }

@@ -5,14 +5,12 @@
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import { astDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
 import { pauseDevice, userDevice, usualDevices } from '../../../asterisk/state/users.ts'
-import { parseHint } from '../../../model/hint.ts'
-import { ownHeader } from '../marks.ts'
-import { planPickup } from './pickup.ts'
-import { asterisk, extensionsOf, featureOf, type Extension } from '../inspect/running-asterisk.ts'
-import type { Site } from './config-editor.ts'
-
-export const firewallRemedy =
-  'the firewall of FreePBX lets trusted servers in. Add this server there, or that one here: Connectivity > Firewall > Networks, Trusted'
+import { checkPickup } from '../check/pickup.ts'
+import type { Freepbx } from '../inspect/freepbx.ts'
+import { generatedHeader } from '../marks.ts'
+import type { ConfigEditor } from './config-editor.ts'
+import type { NodeSetting } from './node-settings.ts'
+import { pickupDialplan } from './pickup.ts'
 
 /**
  * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71, a page group 700 and
@@ -22,24 +20,29 @@ export const firewallRemedy =
 const devicesLocal =
   '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE|PAGE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
 
-/** Plans the dialplan. Returns settings for [asterisk] of lampfield.conf. */
-export async function planFreepbx(
-  site: Site,
+/** Plans the dialplan, and returns the settings that the node needs with it. */
+export function planFreepbx(
+  editor: ConfigEditor,
+  { pickup, voicemailCode, unusualPhones }: Freepbx,
   settings: AsteriskSettings,
-): Promise<(readonly [key: string, value: string])[]> {
+): NodeSetting[] {
   const { name } = settings
-  const pickup = await planPickup(site, name)
-  const voicemails = await extensionsOf('app-dialvm')
-  const dialplan = [hints(name), voicemailKeys(name, voicemails), pickup, astDbDialplan(settings)]
-  site.writePart(
+  editor.findings.notes.push(...checkPickup(editor.pbx, pickup))
+
+  const parts = [
+    hints(name),
+    voicemailKeys(name, voicemailCode),
+    pickup && pickupDialplan(name, pickup),
+    astDbDialplan(settings),
+  ]
+  editor.writeGenerated(
     'extensions.conf',
-    ownHeader + dialplan.filter(Boolean).join('\n'),
+    generatedHeader + parts.filter(Boolean).join('\n'),
     'lamps, pickup and queue agents across servers',
   )
-  return [
-    ['devices_local', devicesLocal],
-    ...(await unusualUsers()).map((user) => ['user', user] as const),
-  ]
+
+  const users = [...unusualPhones].map(([user, phones]) => `${user}, ${phones.join('&')}`)
+  return [['devices_local', devicesLocal], ...users.map((user) => ['user', user] as const)]
 }
 
 /** FreePBX has hints for the extensions of its own server only. */
@@ -64,8 +67,7 @@ exten => _X.,hint,${devices}&${pauseDevice(number)}
  * FreePBX looks up the context of a mailbox, which only its own server knows. Each mailbox also has
  * a name in the context device.
  */
-function voicemailKeys(name: string, extensions: readonly Extension[]): string {
-  const [code = '*98'] = featureOf(extensions) ?? []
+function voicemailKeys(name: string, code: string): string {
   // The hint would hide those of extensions that begin with the same digits.
   if (/^\d+$/.test(code)) return ''
   return `; Keys for mailboxes of any server.
@@ -75,22 +77,4 @@ include => ${name}-voicemail
 [${name}-voicemail]
 exten => _${code}X.,hint,MWI:\${EXTEN:${code.length}}@device
 `
-}
-
-/**
- * Users with a phone that other servers cannot tell from the number, as values of the setting
- * `user`: `200, DAHDI/1&PJSIP/5001`.
- */
-async function unusualUsers(): Promise<string[]> {
-  // Another user can log in at such a device at any time.
-  const adhoc = new Set(
-    (await asterisk('database showkey type')).match(/(?<=^\/DEVICE\/)[^/]+(?=\/type +: adhoc)/gm),
-  )
-  return (await extensionsOf('ext-local')).flatMap(({ name, hint = '' }) => {
-    const known = [...usualDevices(name), `Custom:DND${name}`]
-    const devices = parseHint(hint).devices.filter(
-      (device) => !known.includes(device) && !adhoc.has(device.split('/')[1] ?? ''),
-    )
-    return /^\d+$/.test(name) && devices.length > 0 ? [`${name}, ${devices.join('&')}`] : []
-  })
 }

@@ -5,14 +5,16 @@ import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import {
   isTrue,
   placeText,
+  settingOf,
   variableOf,
   variablesIn,
   type Section,
   type Variable,
 } from '../inspect/asterisk-conf.ts'
-import type { Site } from './config-editor.ts'
+import type { Pbx } from '../inspect/pbx.ts'
+import type { ConfigEditor } from './config-editor.ts'
 
-/** Each stands after those that it needs. */
+/** Each comes after those that it needs. */
 const needed = [
   'res_sorcery_config.so',
   'res_sorcery_memory.so',
@@ -25,7 +27,7 @@ const needed = [
   'res_pjsip_publish_asterisk.so',
 ]
 
-/** For the dialplan that reads and writes the switches of users. */
+/** For the dialplan that reads and writes AstDB. */
 const forFollow = [
   'res_pjsip_messaging.so',
   'func_cut.so',
@@ -35,87 +37,83 @@ const forFollow = [
 ]
 
 /** Plans the lines of modules.conf. Returns the modules that must be loaded now. */
-export function planModules(site: Site, { credentials, follow = [] }: AsteriskSettings): string[] {
-  const { running, obstacles } = site
-  // Without it, Asterisk asks for no password.
-  const forCredentials = credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
-  const modules = [...needed, ...forCredentials, ...(follow.length > 0 ? forFollow : [])]
-  const missing = modules.filter((module) => !running.modules.has(module))
-  if (!running.hasEntityId) {
-    obstacles.push(
-      `Asterisk has no entity ID, and publishes nothing without one: write "entityid = 02:00:00:00:00:01" into [options] of ` +
-        `${site.at('asterisk.conf')}, with another last number on each server, and restart Asterisk.`,
-    )
-  }
-  const absent = missing.filter((module) => !existsSync(join(running.moduleDirectory, module)))
-  if (absent.length > 0) {
-    obstacles.push(
-      `${running.moduleDirectory} lacks ${absent.join(', ')}: install them, or choose them in "make menuselect".`,
+export function planModules(editor: ConfigEditor, settings: AsteriskSettings): string[] {
+  const { moduleDirectory, modules: loaded } = editor.pbx.running
+  const modules = modulesFor(settings)
+  const missing = modules.filter((module) => !loaded.has(module))
+
+  const notInstalled = missing.filter((module) => !existsSync(join(moduleDirectory, module)))
+  if (notInstalled.length > 0) {
+    editor.findings.blockers.push(
+      `${moduleDirectory} lacks ${notInstalled.join(', ')}: ` +
+        'install them, or choose them in "make menuselect".',
     )
     return []
   }
-  if (missing.includes('res_pjsip.so')) keepPjsipIdle(site)
-  for (const module of modules) loadAtStart(site, module)
+
+  if (missing.includes('res_pjsip.so')) planIdlePjsip(editor)
+  for (const module of modules) planLoadAtStart(editor, module)
   return missing
 }
 
+function modulesFor({ credentials, follow = [] }: AsteriskSettings): string[] {
+  // Without this module, Asterisk asks for no password.
+  const forCredentials = credentials === undefined ? [] : ['res_pjsip_authenticator_digest.so']
+  return [...needed, ...forCredentials, ...(follow.length > 0 ? forFollow : [])]
+}
+
 /** A server without pjsip gets it for the node alone, so pjsip must take nothing from chan_sip. */
-function keepPjsipIdle(site: Site): void {
-  const section = ['pjsip.conf', 'pjsip_wizard.conf']
-    .flatMap((name) => site.conf(name).sections)
-    .find(
-      (each) =>
-        !site.isPart(each.place.file) &&
-        /^(transport|registration|wizard)$/.test(variableOf(each, 'type')?.value ?? ''),
-    )
-  if (section !== undefined) {
-    site.obstacles.push(
-      `Asterisk runs without res_pjsip.so, and with it the section [${section.name}] at ${placeText(section.place)} would begin to work: ` +
-        'remove that section, or load the module yourself.',
+function planIdlePjsip(editor: ConfigEditor): void {
+  const { pbx, findings } = editor
+  const dormant = ['pjsip.conf', 'pjsip_wizard.conf']
+    .flatMap((name) => pbx.readConf(name).sections)
+    .filter(({ place }) => !pbx.isGenerated(place.file))
+    .find((each) => /^(transport|registration|wizard)$/.test(variableOf(each, 'type')?.value ?? ''))
+  if (dormant !== undefined) {
+    findings.blockers.push(
+      `Asterisk runs without res_pjsip.so, and with it the section [${dormant.name}] at ` +
+        `${placeText(dormant.place)} would begin to work: remove that section, or load the ` +
+        'module yourself.',
     )
   }
+
   const websocket = 'res_pjsip_transport_websocket.so'
-  if (
-    site.running.modules.has('chan_sip.so') &&
-    isAutomatic(site) &&
-    linesFor(site, websocket, /^noload$/).length === 0
-  ) {
-    site.addLine(
-      modulesSection(site)!,
-      `noload => ${websocket}`,
-      'so that chan_sip keeps its WebSocket phones',
-    )
+  const wouldLoad = hasAutoload(pbx) && linesFor(pbx, websocket, /^noload$/).length === 0
+  if (wouldLoad && pbx.running.modules.has('chan_sip.so')) {
+    const why = 'so that chan_sip keeps its WebSocket phones'
+    editor.appendToSection(modulesSection(pbx)!, `noload => ${websocket}`, why)
   }
 }
 
-function loadAtStart(site: Site, module: string): void {
-  const section = modulesSection(site)
-  const refusals = linesFor(site, module, /^noload$/)
-  const isNamed =
-    isAutomatic(site) ||
-    linesFor(site, module, /^(load|preload|require|preload-require)$/).length > 0
-  if (section === undefined || (isNamed && refusals.length === 0)) return
-  if (site.isFreepbx) {
-    site.obstacles.push(
-      `Asterisk does not load ${module}: allow it in FreePBX, in Settings > Asterisk Modules, and restart Asterisk.`,
+function planLoadAtStart(editor: ConfigEditor, module: string): void {
+  const { pbx, findings } = editor
+  const section = modulesSection(pbx)
+  const noloads = linesFor(pbx, module, /^noload$/)
+  const loads = linesFor(pbx, module, /^(load|preload|require|preload-require)$/)
+  const isListed = hasAutoload(pbx) || loads.length > 0
+  if (section === undefined || (isListed && noloads.length === 0)) return
+
+  if (pbx.isFreepbx) {
+    findings.blockers.push(
+      `Asterisk does not load ${module}: allow it in FreePBX, in Settings > Asterisk Modules, ` +
+        'and restart Asterisk.',
     )
     return
   }
-  for (const { place } of refusals) site.switchOff(place, 'because the node needs this module')
-  if (!isNamed) site.addLine(section, `load => ${module}`, 'because the node needs this module')
+
+  const why = 'because the node needs this module'
+  for (const { place } of noloads) editor.commentOut(place, why)
+  if (!isListed) editor.appendToSection(section, `load => ${module}`, why)
 }
 
-const modulesSection = (site: Site): Section | undefined =>
-  site.conf('modules.conf').sections.findLast(({ name }) => name.toLowerCase() === 'modules')
+const modulesSection = (pbx: Pbx): Section | undefined =>
+  pbx.readConf('modules.conf').sections.findLast(({ name }) => name.toLowerCase() === 'modules')
 
-const isAutomatic = (site: Site): boolean =>
-  isTrue(
-    variablesIn(site.conf('modules.conf'), 'modules').findLast(({ name }) => name === 'autoload')
-      ?.value,
-  )
+const hasAutoload = (pbx: Pbx): boolean =>
+  isTrue(settingOf(pbx.readConf('modules.conf'), 'modules', 'autoload'))
 
-const linesFor = (site: Site, module: string, verb: RegExp): Variable[] =>
-  variablesIn(site.conf('modules.conf'), 'modules').filter(
+const linesFor = (pbx: Pbx, module: string, verb: RegExp): Variable[] =>
+  variablesIn(pbx.readConf('modules.conf'), 'modules').filter(
     ({ name, value }) =>
       verb.test(name) && value.toLowerCase().replace(/(\.so)?$/, '.so') === module,
   )

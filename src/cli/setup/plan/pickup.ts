@@ -2,9 +2,7 @@
  * Pickup of a call that rings on another server with FreePBX. Only a trunk with the context
  * from-internal leads to such a server.
  */
-import { sectionsOfType, variableOf, variablesIn } from '../inspect/asterisk-conf.ts'
-import { extensionsOf, featureOf, type Extension } from '../inspect/running-asterisk.ts'
-import type { Site } from './config-editor.ts'
+import type { Pickup } from '../inspect/freepbx.ts'
 
 /**
  * A trunk has this time to answer. When it is over, the attempt ends on all servers that have
@@ -12,68 +10,25 @@ import type { Site } from './config-editor.ts'
  */
 const attemptS = 5
 
-/** Returns the dialplan, and notes if pickup cannot work. */
-export async function planPickup(site: Site, name: string): Promise<string> {
-  const extensions = await extensionsOf('app-pickup')
-  const [code, pattern] = featureOf(extensions) ?? []
-  const priority = pattern && hangupAfterPickup(pattern)
-  if (code === undefined || priority === undefined) return ''
-
-  if (!hasInternalTrunk(site)) {
-    const remedy = 'give the trunk between two servers the context from-internal on both'
-    site.notes.push(`Pickup with ${code} reaches no other server: ${remedy}.`)
-  }
-
-  // The extension of a ring group itself has more steps, which check who may pick up.
-  const members = extensions
-    .filter((each) => each.name.startsWith(code) && /^\d+$/.test(each.name.slice(code.length)))
-    .filter((each) => hangupAfterPickup(each) === priority)
-    .map((each) => each.name)
-  return [entry(name, code, priority, members), search(name, code)].join('\n')
-}
-
-/** The priority of the step that hangs up after `Pickup()` has found no call. */
-function hangupAfterPickup({ applications }: Extension): number | undefined {
-  return [...applications.keys()].findLast(
-    (priority) =>
-      applications.get(priority) === 'Hangup' && applications.get(priority - 1) === 'Pickup',
-  )
-}
-
-/** The global OUT_3 is `IAX2/paris`, or `PJSIP` with `@paris` in OUT_3_SUFFIX. */
-function hasInternalTrunk(site: Site): boolean {
-  const globals = new Map(
-    variablesIn(site.conf('extensions.conf'), 'globals').map(({ name, value }) => [name, value]),
-  )
-  const peers = new Map([
-    ['PJSIP', sectionsOfType(site.conf('pjsip.conf'), 'endpoint')],
-    ['IAX2', site.conf('iax.conf').sections],
-    ['SIP', site.conf('sip.conf').sections],
-  ])
-  return [...globals].some(([key, value]) => {
-    if (!/^out_\d+$/.test(key)) return false
-    const [driver = '', peer = globals.get(`${key}_suffix`)?.slice(1)] = value.split('/')
-    const section = peers.get(driver)?.find(({ name }) => name === peer)
-    return section !== undefined && variableOf(section, 'context')?.value === 'from-internal'
-  })
-}
+export const pickupDialplan = (name: string, pickup: Pickup): string =>
+  [entry(name, pickup), search(name, pickup.code)].join('\n')
 
 /**
  * Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own
  * server is the same as before.
  *
  * Asterisk looks up each step anew, through all included contexts. A pattern in an earlier context
- * would take this step from every extension that it matches, so `members` get exact lines.
+ * would take this step from every extension that it matches, so members get exact lines.
  */
-function entry(name: string, code: string, priority: number, members: readonly string[]): string {
+function entry(name: string, { code, hangupPriority, memberExtensions }: Pickup): string {
   const step = (extension: string): string =>
-    `exten => ${extension},${priority},Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
+    `exten => ${extension},${hangupPriority},Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
   const forAll = `; Picks up a call that rings on another server.
 [app-pickup]
 ${step(`_${code}X.`)}
 `
   // With a code of digits, the extension of a member can also be a number of another context.
-  if (members.length === 0 || /^\d+$/.test(code)) return forAll
+  if (memberExtensions.length === 0 || /^\d+$/.test(code)) return forAll
 
   return `${forAll}
 ; A member of a ring group has an exact extension in app-pickup, which hides the pattern. This context is searched before.
@@ -81,7 +36,7 @@ ${step(`_${code}X.`)}
 include => ${name}-pickup-code
 
 [${name}-pickup-code]
-${members.map(step).join('\n')}
+${memberExtensions.map(step).join('\n')}
 `
 }
 

@@ -1,140 +1,105 @@
-/**
- * What the setup would change on this server, and what it cannot. Planning asks Asterisk and reads
- * its files, and changes nothing.
- */
-import { pjsipConf, wizardConf } from '../../../asterisk/link/pjsip-conf.ts'
+/** What the setup would change on this server, and what it cannot. Planning changes only a draft. */
+import { astDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
+import { dialplanFeatures } from '../../../asterisk/astdb/keys.ts'
 import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
+import type { Draft } from '../../files/draft.ts'
+import { checkNextStart } from '../check/next-start.ts'
+import { checkPrerequisites } from '../check/prerequisites.ts'
+import { inspectFreepbx } from '../inspect/freepbx.ts'
+import type { NodeConf } from '../inspect/node-conf.ts'
+import type { Pbx } from '../inspect/pbx.ts'
+import type { RunningAsterisk } from '../inspect/running-asterisk.ts'
+import { generatedHeader } from '../marks.ts'
 import { planAddresses } from './addresses.ts'
 import { planAdmission } from './admission.ts'
-import { isTrue, variablesIn } from '../inspect/asterisk-conf.ts'
-import { planPassword, planPasswordRemoval, planSwitches } from './follow.ts'
+import { ConfigEditor, type Findings } from './config-editor.ts'
 import { planFreepbx } from './freepbx.ts'
-import { ownHeader } from '../marks.ts'
 import { planModules } from './modules.ts'
-import { checkNextStart } from '../check/next-start.ts'
-import type { NodeConf } from '../inspect/node-conf.ts'
-import type { Survey } from '../inspect/running-asterisk.ts'
-import { Site } from './config-editor.ts'
-import { isReadFromFile, requireFile, type ObjectType } from '../inspect/sorcery.ts'
+import { planNodeSettings, planNodeSettingsRemoval, type NodeSetting } from './node-settings.ts'
+import { planPassword, planPasswordRemoval } from './password.ts'
+import { planPjsip } from './pjsip.ts'
+import { planVoicemail } from './voicemail.ts'
 
 export interface Plan {
-  /** Its draft has the files, and its obstacles say why the plan cannot be applied. */
-  readonly site: Site
-  /** Those of the node afterwards. */
+  readonly pbx: Pbx
+  readonly draft: Draft
+  readonly findings: Findings
+  /** The settings of the node afterwards. */
   readonly settings: AsteriskSettings
-  /** Modules that Asterisk must load. */
+  /** The modules that Asterisk must load. */
   readonly modules: readonly string[]
-  /**
-   * Asterisk polls its mailboxes, and no setting says yet whether the servers share their storage.
-   */
-  readonly needsStorage: boolean
+  /** Asterisk polls its mailboxes, and no setting says whether the servers share their storage. */
+  readonly isStorageUnknown: boolean
 }
 
 export interface PlanOptions {
-  /** Where the node listens for Asterisk now. */
-  readonly held: string | undefined
-  /** The answer to `needsStorage`. */
+  /** The address at which the node listens for Asterisk now. */
+  readonly boundAddress: string | undefined
+  /** The administrator's answer to `isStorageUnknown`. */
   readonly mailboxStorage?: AsteriskSettings['mailboxStorage']
 }
 
-export async function makePlan(
-  running: Survey,
+export async function planSetup(
+  running: RunningAsterisk,
   node: NodeConf,
-  { held, mailboxStorage }: PlanOptions,
+  { boundAddress, mailboxStorage = node.settings.mailboxStorage }: PlanOptions,
 ): Promise<Plan> {
-  const site = new Site(running)
-  const before = site.conf('pjsip.conf')
-  const modeSource = node.chosenAt('mode')
-  if (node.isOff && modeSource !== undefined) {
-    site.obstacles.push(`${modeSource}: mode is off. Remove this setting.`)
-  }
-  const [withPassword, ofPassword] = planPassword(site, node)
-  const modules = planModules(site, withPassword)
-  const { sipListen, asterisk, transport, transportConf } = await planAddresses(site, node, held)
-  const settings = {
-    ...withPassword,
-    sipListen,
-    asterisk,
-    mailboxStorage: mailboxStorage ?? node.settings.mailboxStorage,
-  }
+  const editor = new ConfigEditor(running)
+  const { pbx, draft, findings } = editor
+  const pjsipBefore = pbx.readConf('pjsip.conf')
+  findings.blockers.push(...checkPrerequisites(pbx, node))
 
-  const hasEndpoint = planEndpoint(site, settings, transport)
-  const published = ['outbound-publish', 'inbound-publication', 'asterisk-publication'] as const
-  requireFile(site, transportConf === '' ? published : ['transport', ...published])
-  const ownTransport =
-    transportConf === '' ? '' : `, by a new UDP transport at ${addressText(asterisk)}`
-  site.writePart(
-    'pjsip.conf',
-    pjsipConf(settings, { transport, hasEndpoint }) + transportConf,
-    `exchange states with the node at ${addressText(sipListen)}${ownTransport}`,
-    hasEndpoint && settings.credentials !== undefined,
-  )
-  planAdmission(site, settings)
-  const ofFreepbx = site.isFreepbx ? await planFreepbx(site, settings) : []
-  if (!site.isFreepbx) planSwitches(site, settings)
-  checkNextStart(site, before)
+  const { credentials, nodeSettings: passwordSettings } = planPassword(draft, node)
+  const { sipListen, asterisk, ...transport } = await planAddresses(editor, node, boundAddress)
+  const settings = { ...node.settings, credentials, sipListen, asterisk, mailboxStorage }
 
-  const polls = isTrue(
-    variablesIn(site.conf('voicemail.conf'), 'general').findLast(
-      ({ name }) => name === 'pollmailboxes',
-    )?.value,
+  const modules = planModules(editor, settings)
+  planPjsip(editor, settings, transport)
+  planAdmission(editor, settings)
+  const dialplanSettings = await planDialplan(editor, settings)
+  const { isStorageUnknown, nodeSettings: voicemailSettings } = planVoicemail(
+    editor,
+    node,
+    settings,
   )
-  const hasStorage = node.isWritten('mailbox_storage')
-  node.write(site.draft, [
+
+  planNodeSettings(draft, node, [
     ['mode', 'bridge'],
     ['asterisk', addressText(asterisk)],
     ['sip_listen', addressText(sipListen)],
-    ...ofFreepbx,
-    ...ofPassword,
-    ...(polls || hasStorage
-      ? [['mailbox_storage', settings.mailboxStorage === 'shared' ? 'shared' : 'separate'] as const]
-      : []),
+    ...dialplanSettings,
+    ...passwordSettings,
+    ...voicemailSettings,
   ])
-  site.obstacles.push(...site.draft.obstacles)
-  return {
-    site,
-    settings,
-    modules,
-    needsStorage: polls && !hasStorage && node.chosenAt('mailbox_storage') === undefined,
-  }
+
+  findings.blockers.push(...checkNextStart(pbx, pjsipBefore), ...draft.obstacles)
+  return { pbx, draft, findings, settings, modules, isStorageUnknown }
 }
 
-/** Plans that all of the setup is gone. */
-export function makeUndoPlan(running: Survey, node: NodeConf): Site {
-  const site = new Site(running)
-  site.removeAll()
-  node.remove(site.draft)
-  planPasswordRemoval(site, node)
-  site.obstacles.push(...site.draft.obstacles)
-  return site
+export function planUndo(running: RunningAsterisk, node: NodeConf): Plan {
+  const editor = new ConfigEditor(running)
+  const { pbx, draft, findings } = editor
+
+  editor.revertAll()
+  planNodeSettingsRemoval(draft, node)
+  planPasswordRemoval(draft, node)
+
+  findings.blockers.push(...draft.obstacles)
+  return { pbx, draft, findings, settings: node.settings, modules: [], isStorageUnknown: false }
 }
 
-/**
- * Returns whether the endpoint of the node stands in pjsip.conf. Where endpoints come from a
- * database, the wizard makes it: a new line in sorcery.conf would count only after a restart of
- * Asterisk.
- */
-function planEndpoint(
-  site: Site,
+/** A plain Asterisk needs a dialplan only for the setting `follow`. */
+async function planDialplan(
+  editor: ConfigEditor,
   settings: AsteriskSettings,
-  transport: string | undefined,
-): boolean {
-  const types: ObjectType[] =
-    settings.credentials === undefined ? ['endpoint', 'identify'] : ['endpoint', 'identify', 'auth']
-  if (
-    types.every((type) => isReadFromFile(site, type)) ||
-    !site.running.modules.has('res_pjsip_config_wizard.so')
-  ) {
-    site.removePart('pjsip_wizard.conf')
-    requireFile(site, types)
-    return true
+): Promise<NodeSetting[]> {
+  if (editor.pbx.isFreepbx) return planFreepbx(editor, await inspectFreepbx(), settings)
+
+  if (dialplanFeatures(settings).length === 0) {
+    editor.removeGenerated('extensions.conf')
+  } else {
+    const reason = 'do not disturb and forwarding across servers'
+    editor.writeGenerated('extensions.conf', generatedHeader + astDbDialplan(settings), reason)
   }
-  const reason = 'the endpoint of the node, beside those of the database'
-  site.writePart(
-    'pjsip_wizard.conf',
-    ownHeader + wizardConf(settings, transport),
-    reason,
-    settings.credentials !== undefined,
-  )
-  return false
+  return []
 }

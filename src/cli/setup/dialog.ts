@@ -1,0 +1,79 @@
+/** What the setup prints, and what it asks. */
+import { createInterface } from 'node:readline/promises'
+import { paint, type Output, type Terminal } from '../terminal.ts'
+import type { Plan, PlanOptions } from './plan/plan.ts'
+import type { ClusterReport } from './verify/cluster.ts'
+
+const firewallNote =
+  'the firewall of FreePBX lets trusted servers in. Add this server there, or that one here: ' +
+  'Connectivity > Firewall > Networks, Trusted'
+
+export function printPlan(stdout: Output, { draft, modules }: Plan): void {
+  const steps = draft.changes.flatMap(({ file, before, reasons }) =>
+    reasons.map((reason) => `${file}${before === undefined ? ' (new)' : ''}: ${reason}`),
+  )
+  if (modules.length > 0) steps.push(`Asterisk: load ${modules.join(', ')}`)
+  if (steps.length === 0) {
+    stdout.write('No file needs a change.\n')
+    return
+  }
+
+  stdout.write('The plan:\n')
+  for (const step of steps) stdout.write(`  ${step}\n`)
+  stdout.write('Then Asterisk reloads, and the node restarts. Calls go on.\n')
+}
+
+/** Returns the administrator's choices, or undefined without a yes. */
+export async function confirmPlan(
+  { stdin, stdout }: Terminal,
+  plan: Plan,
+): Promise<Pick<PlanOptions, 'mailboxStorage'> | undefined> {
+  const reader = createInterface({ input: stdin })
+  const lines = reader[Symbol.asyncIterator]()
+  const ask = async (question: string): Promise<'yes' | 'no' | 'end-of-input'> => {
+    stdout.write(`${question} [y/n] `)
+    const line = await lines.next()
+    if (line.done === true) return 'end-of-input'
+    return /^y(es)?$/i.test(line.value.trim()) ? 'yes' : 'no'
+  }
+
+  try {
+    if ((await ask('Go on?')) !== 'yes') return undefined
+    if (!plan.isStorageUnknown) return {}
+
+    const answer = await ask('Do all servers read the same voicemail storage (NFS, ODBC or IMAP)?')
+    if (answer === 'end-of-input') return {}
+    return { mailboxStorage: answer === 'yes' ? 'shared' : 'separate' }
+  } finally {
+    reader.close()
+  }
+}
+
+export function printFailure(stdout: Output, problems: readonly string[]): void {
+  stdout.write(`${paint(stdout, 'The setup failed, and has restored all files.', 'red')}\n`)
+  for (const problem of problems) stdout.write(`problem: ${problem}\n`)
+}
+
+export function printSuccess(stdout: Output, plan: Plan, cluster: ClusterReport): void {
+  const { agreed, alarms, notes } = cluster.check
+  stdout.write(`${paint(stdout, headlineOf(cluster), 'green')}\n`)
+  for (const alarm of alarms) {
+    stdout.write(`${agreed ? `note: ${alarm}` : paint(stdout, `alarm: ${alarm}`, 'red')}\n`)
+  }
+
+  if (plan.pbx.isFreepbx && cluster.isBehindFirewall) stdout.write(`note: ${firewallNote}\n`)
+  for (const note of [...notes, ...plan.findings.notes]) stdout.write(`note: ${note}\n`)
+
+  if (!cluster.hasKey) {
+    stdout.write(
+      'The cluster has no key, so everyone on the network can join it. ' +
+        'Make a key, and add servers with it: lampfield invite\n',
+    )
+  }
+}
+
+function headlineOf({ others, check }: ClusterReport): string {
+  const connected = 'Asterisk is connected.'
+  if (others.length > 0) return `${connected} Hints are shared with ${others.join(', ')}.`
+  return check.agreed ? `${connected} No other server runs Lampfield yet.` : connected
+}

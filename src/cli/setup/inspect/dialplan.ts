@@ -1,0 +1,40 @@
+/** The dialplan that Asterisk has loaded. */
+import { runConsole } from '../programs.ts'
+
+export interface Extension {
+  readonly name: string
+  readonly hint: string | undefined
+  /** The application of each priority. */
+  readonly applications: ReadonlyMap<number, string>
+}
+
+/** A feature code of FreePBX such as `**`, which administrators can change. */
+export interface FeatureCode {
+  readonly code: string
+  /** The extension that matches the code and a number. */
+  readonly pattern: Extension
+}
+
+/** The extensions of a context, without those of its includes. */
+export async function readExtensions(context: string): Promise<Extension[]> {
+  return parseExtensions(await runConsole(`dialplan show ${context}`))
+}
+
+export function featureCodeOf(extensions: readonly Extension[]): FeatureCode | undefined {
+  const [pattern] = extensions
+    .filter(({ name, applications }) => /^_[\d*#]+X?\.$/.test(name) && applications.has(1))
+    .sort((a, b) => a.name.length - b.name.length)
+  return pattern && { code: pattern.name.replaceAll(/[_X.]/g, ''), pattern }
+}
+
+function parseExtensions(listing: string): Extension[] {
+  const extensions = listing.matchAll(/^ {2}'(.+?)'[^\n]*?=>(.*(?:\n {3}.*)*)/gm)
+  return Array.from(extensions, ([, name = '', lines = '']) => {
+    const steps = [...lines.matchAll(/^ *(?:\[\S+\] *)?(\d+)\. (\w+)\(/gm)]
+    return {
+      name,
+      hint: /^ *hint: (.*?) *\[[^[]*$/m.exec(lines)?.[1],
+      applications: new Map(steps.map(([, priority, app = '']) => [Number(priority), app])),
+    }
+  })
+}

@@ -1,0 +1,63 @@
+/**
+ * A read-only view of the Asterisk on this machine: what it has loaded, and its files. The files
+ * are read through a draft, so the view includes the changes that are planned so far.
+ */
+import { basename, join } from 'node:path'
+import {
+  isTrue,
+  readAsteriskConf,
+  settingOf,
+  type AsteriskConf,
+  type FileReader,
+} from './asterisk-conf.ts'
+import type { RunningAsterisk } from './running-asterisk.ts'
+
+/** The files that the setup generates, by the file of Asterisk that must include each. */
+export const generatedFiles = {
+  'pjsip.conf': 'pjsip_lampfield.conf',
+  'pjsip_wizard.conf': 'wizard_lampfield.conf',
+  'extensions.conf': 'extensions_lampfield.conf',
+} as const
+
+export type ParentFile = keyof typeof generatedFiles
+
+export class Pbx {
+  readonly isFreepbx: boolean
+
+  constructor(
+    readonly running: RunningAsterisk,
+    readonly files: FileReader,
+  ) {
+    const dialplan = files.read(this.pathOf('extensions.conf')) ?? ''
+    this.isFreepbx = /^#include +"?extensions_additional\.conf/m.test(dialplan)
+  }
+
+  get pollsMailboxes(): boolean {
+    return isTrue(settingOf(this.readConf('voicemail.conf'), 'general', 'pollmailboxes'))
+  }
+
+  pathOf(name: string): string {
+    return join(this.running.directory, name)
+  }
+
+  generatedPathOf(parent: ParentFile): string {
+    return this.pathOf(generatedFiles[parent])
+  }
+
+  readConf(name: string): AsteriskConf {
+    return readAsteriskConf(this.files, this.running.directory, name)
+  }
+
+  isInDirectory(file: string): boolean {
+    return file.startsWith(this.pathOf('/'))
+  }
+
+  isGenerated(file: string): boolean {
+    return Object.values(generatedFiles).some((name) => this.pathOf(name) === file)
+  }
+
+  /** Whether an edit of this file lasts. FreePBX rewrites the others at each "Apply Config". */
+  isEditable(file: string): boolean {
+    return !this.isFreepbx || basename(file).includes('custom')
+  }
+}

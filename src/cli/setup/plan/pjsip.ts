@@ -1,0 +1,53 @@
+/** Plans the endpoint of the node, and the publications in both directions. */
+import { pjsipConf, wizardConf } from '../../../asterisk/link/pjsip-conf.ts'
+import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
+import { checkSorcery } from '../check/prerequisites.ts'
+import { isReadFromFile, type ObjectType } from '../inspect/sorcery.ts'
+import { generatedHeader } from '../marks.ts'
+import type { TransportPlan } from './addresses.ts'
+import type { ConfigEditor } from './config-editor.ts'
+
+export function planPjsip(
+  editor: ConfigEditor,
+  settings: AsteriskSettings,
+  { transport, transportConf = '' }: TransportPlan,
+): void {
+  const hasEndpoint = planEndpoint(editor, settings, transport) === 'pjsip.conf'
+  const types: ObjectType[] = ['outbound-publish', 'inbound-publication', 'asterisk-publication']
+  const reasons = [`exchange states with the node at ${addressText(settings.sipListen)}`]
+  if (transportConf !== '') {
+    types.unshift('transport')
+    reasons.push(`by a new UDP transport at ${addressText(settings.asterisk)}`)
+  }
+  editor.findings.blockers.push(...checkSorcery(editor.pbx, types))
+
+  const content = pjsipConf(settings, { transport, hasEndpoint }) + transportConf
+  const isSecret = hasEndpoint && settings.credentials !== undefined
+  editor.writeGenerated('pjsip.conf', content, reasons.join(', '), { isSecret })
+}
+
+/**
+ * Returns the file that defines the endpoint. If endpoints come from a database, that is the
+ * wizard's, because a new line in sorcery.conf would need a restart of Asterisk.
+ */
+function planEndpoint(
+  editor: ConfigEditor,
+  settings: AsteriskSettings,
+  transport: string | undefined,
+): 'pjsip.conf' | 'pjsip_wizard.conf' {
+  const { pbx, findings } = editor
+  const isSecret = settings.credentials !== undefined
+  const types: ObjectType[] = isSecret ? ['endpoint', 'identify', 'auth'] : ['endpoint', 'identify']
+  const needsWizard = types.some((type) => !isReadFromFile(pbx, type))
+
+  if (needsWizard && pbx.running.modules.has('res_pjsip_config_wizard.so')) {
+    const content = generatedHeader + wizardConf(settings, transport)
+    const reason = 'the endpoint of the node, beside those of the database'
+    editor.writeGenerated('pjsip_wizard.conf', content, reason, { isSecret })
+    return 'pjsip_wizard.conf'
+  }
+
+  editor.removeGenerated('pjsip_wizard.conf')
+  findings.blockers.push(...checkSorcery(pbx, types))
+  return 'pjsip.conf'
+}

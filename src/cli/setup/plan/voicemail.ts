@@ -1,0 +1,29 @@
+/** Plans `mailbox_storage`. The node cannot guess it while Asterisk polls its mailboxes. */
+import type { AsteriskSettings } from '../../../asterisk/settings.ts'
+import type { NodeConf } from '../inspect/node-conf.ts'
+import type { ConfigEditor } from './config-editor.ts'
+import type { NodeSetting } from './node-settings.ts'
+
+export interface VoicemailPlan {
+  readonly isStorageUnknown: boolean
+  readonly nodeSettings: readonly NodeSetting[]
+}
+
+export function planVoicemail(
+  { pbx, findings }: ConfigEditor,
+  node: NodeConf,
+  settings: AsteriskSettings,
+): VoicemailPlan {
+  const isGenerated = node.isGenerated('mailbox_storage')
+  if (!pbx.pollsMailboxes && !isGenerated) return { isStorageUnknown: false, nodeSettings: [] }
+
+  const storage = settings.mailboxStorage === 'shared' ? 'shared' : 'separate'
+  const isStorageUnknown = !isGenerated && node.chosenAt('mailbox_storage') === undefined
+  if (isStorageUnknown && storage === 'separate') {
+    findings.notes.push(
+      'Asterisk polls its mailboxes. If all servers read the same voicemail storage, change ' +
+        `mailbox_storage to shared in ${node.file}, and restart the node.`,
+    )
+  }
+  return { isStorageUnknown, nodeSettings: [['mailbox_storage', storage]] }
+}

@@ -1,0 +1,59 @@
+/** Runs the console of Asterisk, and other programs. */
+import { spawn } from 'node:child_process'
+import { stripVTControlCharacters } from 'node:util'
+import { CommandError } from '../command-error.ts'
+
+/** A reload with thousands of phones ends within this time. */
+export const consoleTimeoutMs = 30_000
+
+export type ProgramResult =
+  | { readonly kind: 'exited'; readonly code: number | null; readonly output: string }
+  | { readonly kind: 'timed-out' }
+  | { readonly kind: 'not-started'; readonly error: NodeJS.ErrnoException }
+
+/** Ctrl-C does not reach the program, so that no step is left half done. */
+export function runProgram(
+  program: string,
+  args: readonly string[],
+  timeoutMs: number,
+): Promise<ProgramResult> {
+  return new Promise((resolve) => {
+    const child = spawn(program, args, {
+      stdio: ['ignore', 'pipe', 'pipe'],
+      detached: true,
+      timeout: timeoutMs,
+      killSignal: 'SIGKILL',
+    })
+
+    const chunks: string[] = []
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.setEncoding('latin1').on('data', (chunk: string) => chunks.push(chunk))
+    }
+    child.on('error', (error) => resolve({ kind: 'not-started', error }))
+    child.on('close', (code) => {
+      const output = stripVTControlCharacters(chunks.join(''))
+      resolve(child.killed ? { kind: 'timed-out' } : { kind: 'exited', code, output })
+    })
+  })
+}
+
+/** Returns the output of `asterisk -rx`. */
+export async function runConsole(
+  command: string,
+  timeoutMs: number = consoleTimeoutMs,
+): Promise<string> {
+  const result = await runProgram('asterisk', ['-rx', command], timeoutMs)
+  if (result.kind === 'exited' && result.code === 0) return result.output
+  throw new CommandError(describeFailure(command, result))
+}
+
+function describeFailure(command: string, result: ProgramResult): string {
+  if (result.kind === 'timed-out') {
+    return `Asterisk runs, but its console does not answer "${command}": restart Asterisk`
+  }
+  if (result.kind === 'not-started' && result.error.code === 'ENOENT') {
+    return 'the program asterisk is not in PATH: install Asterisk first, and run this command as root'
+  }
+  const detail = result.kind === 'exited' ? result.output.trim() : result.error.message
+  return `Asterisk must run, and this command needs root. ${detail}`
+}

@@ -1,0 +1,31 @@
+/** With which servers the restarted node shares its states, or why with none. */
+import type { ControlClient } from '../../../control/client/client.ts'
+import type { Check } from '../../../control/schemas.ts'
+import { pollUntil } from '../wait.ts'
+
+/** A node finds the others within this time, or knows why it cannot reach them. */
+const discoveryTimeoutMs = 15_000
+
+export interface ClusterReport {
+  /** The names of the other live servers. */
+  readonly others: readonly string[]
+  readonly check: Check
+  readonly isBehindFirewall: boolean
+  readonly hasKey: boolean
+}
+
+export async function verifyCluster(client: ControlClient): Promise<ClusterReport> {
+  let others: string[] = []
+  let check!: Check
+  await pollUntil(async () => {
+    const members = await client.members()
+    others = members.filter(({ status }) => status === 'alive').map(({ name }) => name)
+    check = await client.check()
+    return check.alarms.length > 0 || (others.length > 0 && check.agreed)
+  }, discoveryTimeoutMs)
+
+  const alarms = (await client.members()).flatMap(({ alarmDetails = [] }) => alarmDetails)
+  const isBehindFirewall = alarms.some(({ cause }) => cause === 'firewall')
+  const { keyed } = await client.node()
+  return { others, check, isBehindFirewall, hasKey: keyed }
+}

@@ -1,0 +1,47 @@
+/** Whether Asterisk has, after the reload, all that it had before and all that the plan adds. */
+import type { LogTail } from '../inspect/logs.ts'
+import { inspectAsterisk, isTruncated, listedName } from '../inspect/running-asterisk.ts'
+import { isOwnTransport } from '../plan/addresses.ts'
+import type { Plan } from '../plan/plan.ts'
+
+/** A message names at most this many objects. */
+const namesMax = 5
+
+/** Returns the problems. */
+export async function verifyLoaded({ pbx, settings, modules }: Plan): Promise<string[]> {
+  const before = pbx.running
+  const after = await inspectAsterisk()
+
+  const failed = modules.find((module) => !after.modules.has(module))
+  if (failed !== undefined) return [`Asterisk cannot load ${failed}.`]
+
+  const listed = new Set(after.endpoints)
+  const expected = new Set([...before.endpoints, listedName(settings.name)])
+  const endpoints = [...expected].filter((name) => !listed.has(name))
+  const transports = before.transports
+    .filter((transport) => !isOwnTransport(transport, settings))
+    .filter((transport) => !after.transports.some(({ name }) => name === transport.name))
+
+  const missing = [
+    ...endpoints.map((name) => `the endpoint ${name}`),
+    ...transports.map(({ name }) => `the transport ${name}`),
+  ]
+  if (missing.length === 0) return []
+  return [
+    `Asterisk has not loaded ${missing.slice(0, namesMax).join(', ')}. If sorcery.conf has changed since it started, restart Asterisk.`,
+  ]
+}
+
+/** A reload retains an endpoint whose section has an error, and only the log says so. */
+export function verifyEndpointSections({ pbx }: Plan, log: LogTail): string[] {
+  const logLineOf = (name: string): string =>
+    `object of type 'endpoint' with id '${name}${isTruncated(name) ? '' : "' from"}`
+  const retained = log.quote(pbx.running.endpoints.map(logLineOf))
+  if (retained.length === 0) return []
+
+  return [
+    'An endpoint would be gone after a restart of Asterisk: correct its section.',
+    ...retained,
+    ...log.quote(['at line']),
+  ]
+}

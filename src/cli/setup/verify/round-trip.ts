@@ -1,0 +1,49 @@
+/** Whether a state goes from the restarted node to Asterisk and back. */
+import type { BridgeStatus } from '../../../asterisk/bridge.ts'
+import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
+import type { ControlClient } from '../../../control/client/client.ts'
+import { LampfieldError } from '../../../model/error.ts'
+import { pollUntil } from '../wait.ts'
+
+export interface Timeouts {
+  readonly timeoutMs: number
+  /** After this time, a refusal by Asterisk is final. */
+  readonly refusedMs: number
+}
+
+interface Observation {
+  readonly problems: readonly string[]
+  readonly isRefused?: boolean
+}
+
+/** Waits for the round trip. Returns the problems if there is none. */
+export async function verifyRoundTrip(
+  client: ControlClient,
+  settings: AsteriskSettings,
+  { timeoutMs, refusedMs }: Timeouts,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  const refusalDeadline = Date.now() + refusedMs
+  let last: Observation = { problems: [] }
+
+  const isDecided = async (): Promise<boolean> => {
+    last = await observe(client, settings)
+    return last.problems.length === 0 || (last.isRefused === true && Date.now() > refusalDeadline)
+  }
+  await pollUntil(isDecided, timeoutMs, signal)
+  return last.problems
+}
+
+async function observe(client: ControlClient, settings: AsteriskSettings): Promise<Observation> {
+  try {
+    const { sipListen, problems, link, roundTrip } = await client.asterisk<BridgeStatus>()
+    if (sipListen !== addressText(settings.sipListen)) {
+      return { problems: ['The node runs with another configuration.'] }
+    }
+    if (problems.length > 0) return { problems, isRefused: link === 'refused' }
+    return { problems: roundTrip ? [] : ['Asterisk has not reported its states.'] }
+  } catch (error) {
+    if (!(error instanceof LampfieldError)) throw error
+    return { problems: [error.message] }
+  }
+}

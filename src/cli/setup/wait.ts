@@ -1,0 +1,19 @@
+/** Waits for Asterisk and the node, which the setup can only poll. */
+import { setTimeout } from 'node:timers/promises'
+
+const pollMs = 250
+
+/** Resolves with false if the condition is still false after the timeout. */
+export async function pollUntil(
+  condition: () => Promise<boolean>,
+  timeoutMs: number,
+  signal?: AbortSignal,
+): Promise<boolean> {
+  const deadline = Date.now() + timeoutMs
+  while (Date.now() < deadline) {
+    signal?.throwIfAborted()
+    if (await condition()) return true
+    await setTimeout(pollMs)
+  }
+  return false
+}
