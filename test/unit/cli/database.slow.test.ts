@@ -238,7 +238,11 @@ describe('db import', () => {
     await lampfield('db', 'del', 'desk', '1')
     expect(await imports(out, 'Desk')).toMatchObject({
       code: 2,
-      err: expect.stringContaining('no value of the family Desk'),
+      err: expect.stringContaining('desk/1 is not in the family Desk'),
+    })
+    expect(await imports(out, 'room')).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('no value of the family room'),
     })
     expect((await imports(`${out}other/1,${'x'.repeat(1001)}\n`, 'desk')).out).toBe(
       'imported 2 values\n',
