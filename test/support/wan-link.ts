@@ -119,7 +119,9 @@ export class Line {
     let [rest, busyUntil] = [Buffer.alloc(0), 0]
     const deliver = (): void => {
       while (queue.length > 0 && queue[0]!.at <= performance.now()) to.write(queue.shift()!.packet)
-      if (queue.length > 0) setTimeout(deliver, queue[0]!.at - performance.now()).unref()
+      if (queue.length > 0) {
+        setTimeout(deliver, Math.max(0, queue[0]!.at - performance.now())).unref()
+      }
     }
     to.on('error', () => {})
     from.on('data', (data: Buffer) => {
