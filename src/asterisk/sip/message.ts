@@ -23,15 +23,15 @@ export interface SipResponse {
 const messageMaxBytes = 8192
 
 /** Asterisk uses the short names with `compact_headers = yes`. */
-const shortNames: Readonly<Record<string, string>> = {
-  c: 'content-type',
-  f: 'from',
-  i: 'call-id',
-  l: 'content-length',
-  o: 'event',
-  t: 'to',
-  v: 'via',
-}
+const shortNames = new Map([
+  ['c', 'content-type'],
+  ['f', 'from'],
+  ['i', 'call-id'],
+  ['l', 'content-length'],
+  ['o', 'event'],
+  ['t', 'to'],
+  ['v', 'via'],
+])
 
 /** Each message has these headers, and a response copies them from its request. */
 const mandatory = ['via', 'from', 'to', 'call-id', 'cseq']
@@ -99,7 +99,7 @@ function parseHeader(line: string): readonly [string, string] {
     throw invalid(`a SIP message has the header line "${line.slice(0, 40)}" without a name`)
   }
   const name = line.slice(0, colon).trim().toLowerCase()
-  return [shortNames[name] ?? name, line.slice(colon + 1).trim()]
+  return [shortNames.get(name) ?? name, line.slice(colon + 1).trim()]
 }
 
 /** `start` is the request line or the status line. Content-Length is added. */
