@@ -67,7 +67,7 @@ export class AstDb implements Reconciler {
   }
 
   restore(): void {
-    this.#options.ledger.restore()
+    this.#options.ledger.restore(this.#options.log)
   }
 
   start(): void {

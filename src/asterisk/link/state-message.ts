@@ -72,8 +72,8 @@ function parseObject(text: string): Readonly<Record<string, unknown>> {
   try {
     const value: unknown = JSON.parse(text)
     if (typeof value === 'object' && value !== null) return value as Record<string, unknown>
-  } catch {
-    // Reported below.
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error
   }
   throw invalid(`Asterisk published "${text.slice(0, 40)}", which is no JSON object`)
 }

@@ -108,7 +108,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     write.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error
       // The node itself has alarms for a full cluster and a full disk.
-      this.#log.debug(`asterisk: ${error.message}`)
+      this.#log.debug(`asterisk: cannot publish ${key}: ${error.message}`)
     })
   }
 

@@ -1,4 +1,5 @@
 /** What a node knows of each key in its Asterisk. It survives a restart of the node. */
+import type { Log } from '../../cluster/environment.ts'
 import type { Journal } from '../storage/journal.ts'
 
 export interface KeyRecord<Value extends string = string> {
@@ -36,10 +37,14 @@ export class Ledger<Value extends string = string> {
   }
 
   /** Reads the loaded journal. The first report of a key with a damaged record has unknown age. */
-  restore(): void {
+  restore(log: Log): void {
     for (const [key, json] of this.#journal.entries()) {
-      const record = decode<Value>(json)
-      if (record !== undefined) this.#records.set(key, record)
+      try {
+        this.#records.set(key, decode(json))
+      } catch (error) {
+        if (!(error instanceof SyntaxError)) throw error
+        log.debug(`asterisk: the saved record of ${key} is damaged: ${error.message}`)
+      }
     }
   }
 
@@ -88,12 +93,8 @@ function encode({ observed, unacknowledged, unsaved, syncedTime }: KeyRecord): s
   return JSON.stringify(stored satisfies StoredRecord<string>)
 }
 
-function decode<Value extends string>(json: string): KeyRecord<Value> | undefined {
-  try {
-    const { held, told, unsaved, time } = JSON.parse(json) as StoredRecord<Value>
-    if (!Array.isArray(told)) return undefined
-    return { observed: held, unacknowledged: told, unsaved, syncedTime: time }
-  } catch {
-    return undefined
-  }
+function decode<Value extends string>(json: string): KeyRecord<Value> {
+  const { held, told, unsaved, time } = (JSON.parse(json) ?? {}) as StoredRecord<Value>
+  if (!Array.isArray(told)) throw new SyntaxError('a field is missing')
+  return { observed: held, unacknowledged: told, unsaved, syncedTime: time }
 }

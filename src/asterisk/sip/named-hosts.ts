@@ -36,12 +36,16 @@ function addressTowards(peer: string, named: string): string {
 export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
   let peerAddress = isIP(peer) > 0 ? peer : undefined
   let ownAddress = ''
-  const refresh = async (): Promise<void> => {
-    // While the name server fails, the last address stays.
-    peerAddress = await addressOf(peer).catch(({ code }: NodeJS.ErrnoException) =>
-      code === 'ENOTFOUND' ? undefined : peerAddress,
-    )
+  const refresh = async (onError: (error: Error) => void): Promise<void> => {
+    try {
+      peerAddress = await addressOf(peer)
+    } catch (error) {
+      // While the name server fails, the last address stays.
+      if ((error as NodeJS.ErrnoException).code === 'ENOTFOUND') peerAddress = undefined
+      onError(error as Error)
+    }
   }
+
   return {
     async bind({ host: own, port }, onDatagram, onError) {
       const bind = (host: string): Promise<UdpSocket> =>
@@ -67,7 +71,7 @@ export function withNames(udp: Udp, peer: string, clock: Clock): Udp {
       }
 
       const follow = async (): Promise<void> => {
-        await refresh()
+        await refresh(onError)
         const wanted =
           isIP(own) > 0 || peerAddress === undefined
             ? ownAddress

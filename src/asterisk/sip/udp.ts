@@ -44,6 +44,7 @@ export const systemUdp: Udp = {
       let timer: NodeJS.Timeout | undefined
       const end = (isClosed: boolean): void => {
         clearTimeout(timer)
+        // An ICMP error can still arrive, and does not change the result.
         socket.removeAllListeners('error').on('error', () => {})
         socket.close()
         resolve(isClosed)

@@ -49,8 +49,8 @@ export class LocalDevices {
 
   /** Publishes the snapshot of a planned restart. Asterisk corrects it soon. */
   restore(snapshot: DeviceStates): void {
-    const { filter } = this.#options
-    this.#ledger.restore()
+    const { filter, log } = this.#options
+    this.#ledger.restore(log)
 
     for (const [device, state] of snapshot) {
       if (!filter.isAccepted(device) || filter.isSharedSwitch(device)) continue

@@ -58,7 +58,7 @@ export class Mailboxes implements Reconciler {
   }
 
   restore(): void {
-    this.#ledger.restore()
+    this.#ledger.restore(this.#options.log)
   }
 
   start(): void {

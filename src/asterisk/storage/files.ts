@@ -10,6 +10,10 @@ export interface Files {
   remove(path: string): Promise<void>
 }
 
+/** Whether the operating system has reported an error, such as ENOSPC. Any other one is a bug. */
+export const isSystemError = (error: unknown): error is NodeJS.ErrnoException =>
+  error instanceof Error && 'syscall' in error
+
 export const systemFiles: Files = {
   read: (path) =>
     readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {

@@ -4,7 +4,7 @@
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import type { Files } from './files.ts'
+import { isSystemError, type Files } from './files.ts'
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
 const savedMaxMs = 60_000
@@ -26,7 +26,7 @@ export class SavedStates {
     try {
       await this.files.replace(this.path, JSON.stringify({ time: this.clock.wallMs(), devices }))
     } catch (error) {
-      this.log.warn(`asterisk: ${(error as Error).message}`)
+      this.#logFailure('save', error)
     }
   }
 
@@ -43,8 +43,16 @@ export class SavedStates {
       const isStale = this.clock.wallMs() - time > savedMaxMs
       return isStale ? [] : [...new Map(devices)]
     } catch (error) {
-      this.log.debug(`asterisk: no states of a planned restart: ${(error as Error).message}`)
+      this.#logFailure('restore', error)
       return []
     }
+  }
+
+  /** The states are only an optimization, so no failure prevents a start or a stop. */
+  #logFailure(action: 'save' | 'restore', error: unknown): void {
+    const { message, stack } = error as Error
+    const line = `asterisk: cannot ${action} the device states of a planned restart: ${message}`
+    if (isSystemError(error) || error instanceof SyntaxError) this.log.warn(line)
+    else this.log.error(line, { stack })
   }
 }

@@ -1,7 +1,7 @@
 /** The files in which a bridge persists what it knows of its Asterisk. */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { Problems } from '../problems.ts'
-import type { Files } from './files.ts'
+import { isSystemError, type Files } from './files.ts'
 import { Journal } from './journal.ts'
 import { SavedStates } from './saved-states.ts'
 import { SentStates } from './sent-states.ts'
@@ -75,13 +75,18 @@ export class Store {
 
   /** The journals share a disk, and so one problem, which lasts until all are written again. */
   #onError(suffix: string, error: Error): void {
-    const { problems } = this.#options
+    const { problems, log } = this.#options
+    const { message, stack } = error
+    if (!isSystemError(error) && !this.#failing.has(suffix)) {
+      log.error(`asterisk: internal error in a journal: ${message}`, { stack })
+    }
+
     this.#failing.add(suffix)
     if (problems.has('journal')) return
 
     problems.raise(
       'journal',
-      `After a crash of this node, lamps may stay on in Asterisk: ${error.message}.`,
+      `After a crash of this node, lamps may stay on in Asterisk: ${message}.`,
     )
   }
 

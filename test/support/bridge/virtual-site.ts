@@ -159,7 +159,8 @@ export class VirtualSite {
     const blocksOf = (length: number): number => Math.ceil(length / 4096)
     const write = (path: string, text: string, keptLength: number): void => {
       if (this.isDiskFull && blocksOf(text.length) > blocksOf(keptLength)) {
-        throw new Error(`ENOSPC: no space left on device, ${path}`)
+        const error = new Error(`ENOSPC: no space left on device, ${path}`)
+        throw Object.assign(error, { code: 'ENOSPC', syscall: 'write' })
       }
       if (process.isAlive) texts.set(path, text)
     }

@@ -4,6 +4,7 @@
  */
 import { addressText } from '../../../asterisk/settings.ts'
 import type { ControlClient } from '../../../control/client/client.ts'
+import { LampfieldError } from '../../../model/error.ts'
 import { CommandError } from '../../command-error.ts'
 import type { Output } from '../../terminal.ts'
 import { LogTail } from '../inspect/logs.ts'
@@ -113,7 +114,7 @@ export class Transaction {
 
     try {
       const problems = await steps().catch((error: Error) => [
-        this.#interrupt.signal.aborted ? 'The setup was interrupted.' : error.message,
+        this.#interrupt.signal.aborted ? 'The setup was interrupted.' : describeError(error),
       ])
       if (problems.length > 0) return [...problems, ...(await this.#rollBack({ wasNodeRunning }))]
 
@@ -128,7 +129,7 @@ export class Transaction {
   /** Restores the files even if Asterisk or systemd fail. Returns their failures. */
   async #rollBack({ wasNodeRunning }: { readonly wasNodeRunning: boolean }): Promise<Problems> {
     const failures: string[] = []
-    const record = (error: Error): void => void failures.push(error.message)
+    const record = (error: Error): void => void failures.push(describeError(error))
     const hasSystemd = this.#service.manager === 'systemd'
 
     if (hasSystemd) await this.#service.control('stop').catch(record)
@@ -149,4 +150,11 @@ export class Transaction {
       )
     }
   }
+}
+
+/** An unexpected error is a bug, and is printed with its stack. */
+function describeError(error: Error): string {
+  const isExpected =
+    error instanceof CommandError || error instanceof LampfieldError || 'syscall' in error
+  return isExpected ? error.message : (error.stack ?? error.message)
 }
