@@ -77,7 +77,7 @@ export class Problems {
   #logResolved(message: string): void {
     if (!this.#logged.has(message) || this.messages.includes(message)) return
     this.#logged.delete(message)
-    this.#options.log.info(`asterisk: This is over: ${message}`)
+    this.#options.log.info(`asterisk: Resolved: ${message}`)
   }
 
   /** `onProblem` gets one beginning and one end, even if the message changes in between. */

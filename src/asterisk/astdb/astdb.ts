@@ -117,11 +117,11 @@ export class AstDb implements Reconciler {
     if (secureFeatures(this.#options).length === featuresNamed(settings.follow).length) return
 
     const remedy = node.keyed
-      ? 'credentials for Asterisk: run'
-      : 'a cluster key: make one with "lampfield invite", and then run'
+      ? 'a SIP password: run'
+      : 'a cluster key: create one with "lampfield invite", and then run'
     problems.raise(
       'insecure-feature',
-      'Forwardings are not shared. They send calls to any number, so they need ' +
+      'Call forwards are not replicated. They send calls to any number, so they need ' +
         `${remedy} "lampfield asterisk setup".`,
     )
   }

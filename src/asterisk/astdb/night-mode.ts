@@ -77,7 +77,7 @@ export class NightMode {
   /** A plain Asterisk has no dialplan for day/night switches, and needs none. */
   #onRefused(number: string): void {
     const { settings, mismatches, log } = this.#options
-    const symptom = 'on this server do not follow the day/night switch of all servers'
+    const symptom = 'on this server do not follow the shared day/night switch'
     const remedy = 'run "lampfield asterisk setup"'
     // Only the setup for FreePBX makes these lamps local.
     const isFreepbx = settings.devicesLocal?.test(nightSwitch.lampPrefix + number) === true

@@ -286,18 +286,18 @@ export class UserKeys {
     this.#options.problems.raise(
       'no-dialplan',
       'The dialplan for the setting follow does not answer, so do not disturb and forwarding ' +
-        'stay on this server: run "lampfield asterisk setup".',
+        'are not replicated: run "lampfield asterisk setup".',
     )
   }
 }
 
 const notWritten = (key: string): string =>
-  `Asterisk does not write ${key}, so it differs from the other servers: see its log.`
+  `Asterisk does not write ${key}, so it differs from the other servers: see the Asterisk log.`
 
 const notShared = (key: string): string =>
-  `${key} stays on this server, because its value has other characters than digits, letters, ` +
+  `${key} is not replicated, because its value has characters other than digits, letters, ` +
   '+, * and #.'
 
 const wrongLamp = ({ feature, key, lamp }: UserKey, position: 'on' | 'off'): string =>
-  `${key} is ${position} in the database of Asterisk, and its lamp is not: ` +
+  `${key} is ${position} in AstDB, but its BLF lamp is not: ` +
   `run asterisk -rx "devstate change ${lamp} ${feature.lamp[position]}".`

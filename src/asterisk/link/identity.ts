@@ -75,13 +75,13 @@ export class Identity {
       return problems.raise(
         'entity-conflict',
         `Asterisk has the entity ID ${entity} and this node has ${node.entity}, so they ` +
-          'exchange nothing: remove entity_id from lampfield.conf, or set ' +
+          'exchange no states: remove entity_id from lampfield.conf, or set ' +
           `"entityid = ${node.entity}" in asterisk.conf and restart Asterisk.`,
       )
     }
 
     if (differs) {
-      log.info(`asterisk: this node takes the entity ID of its Asterisk, ${entity}`)
+      log.info(`asterisk: this node adopts the entity ID of its Asterisk, ${entity}`)
       void node.useEntity(entity)
       store.entities.set(this.#default, entity)
     }

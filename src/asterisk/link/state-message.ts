@@ -75,7 +75,7 @@ function parseObject(text: string): Readonly<Record<string, unknown>> {
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error
   }
-  throw invalid(`Asterisk published "${text.slice(0, 40)}", which is no JSON object`)
+  throw invalid(`Asterisk published "${text.slice(0, 40)}", which is not a JSON object`)
 }
 
 function textOf(fields: Readonly<Record<string, unknown>>, name: string): string {

@@ -77,7 +77,7 @@ export class Watchdog {
     this.#asterisk = 'connected'
     node.standBy(false)
     problems.clear('no-response')
-    log.info(`asterisk: connected with the Asterisk at ${this.#address}`)
+    log.info(`asterisk: connected to Asterisk at ${this.#address}`)
   }
 
   /** Asterisk has published a state, which it will repeat within this time. */

@@ -5,7 +5,7 @@ import type { Plan, PlanOptions } from './plan/plan.ts'
 import type { ClusterReport } from './verify/cluster.ts'
 
 const firewallNote =
-  'the firewall of FreePBX lets trusted servers in. Add this server there, or that one here: ' +
+  'the firewall of FreePBX admits only trusted hosts. Add the other servers on each server: ' +
   'Connectivity > Firewall > Networks, Trusted'
 
 export function printPlan(stdout: Output, { draft, modules }: Plan): void {
@@ -20,7 +20,7 @@ export function printPlan(stdout: Output, { draft, modules }: Plan): void {
 
   stdout.write('The plan:\n')
   for (const step of steps) stdout.write(`  ${step}\n`)
-  stdout.write('Then Asterisk reloads, and the node restarts. Calls go on.\n')
+  stdout.write('Then Asterisk reloads, and the node restarts. Calls are not interrupted.\n')
 }
 
 /** Returns the administrator's choices, or undefined without a yes. */
@@ -38,7 +38,7 @@ export async function confirmPlan(
   }
 
   try {
-    if ((await ask('Go on?')) !== 'yes') return undefined
+    if ((await ask('Continue?')) !== 'yes') return undefined
     if (!plan.isStorageUnknown) return {}
 
     const answer = await ask('Do all servers read the same voicemail storage (NFS, ODBC or IMAP)?')
@@ -66,8 +66,8 @@ export function printSuccess(stdout: Output, plan: Plan, cluster: ClusterReport)
 
   if (!cluster.hasKey) {
     stdout.write(
-      'The cluster has no key, so everyone on the network can join it. ' +
-        'Make a key, and add servers with it: lampfield invite\n',
+      'The cluster has no key, so anyone on the network can join it. ' +
+        'Create a key, and add servers with it: lampfield invite\n',
     )
   }
 }

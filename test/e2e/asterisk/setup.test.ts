@@ -205,7 +205,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
     await begin({})
     await write({ 'pjsip.conf': `${udp}${phones}[101]\ntype=endpoint\n` })
     await refuses(
-      /\[101\] stands at \/etc\/asterisk\/pjsip.conf:8 and at \/etc\/asterisk\/pjsip.conf:9/,
+      /\[101\] is defined at \/etc\/asterisk\/pjsip.conf:8 and at \/etc\/asterisk\/pjsip.conf:9/,
     )
     await write({ 'pjsip.conf': `${udp}${phones}#include branch.conf\n` })
     await refuses(/pjsip.conf:9 includes branch.conf, which does not exist/)

@@ -265,5 +265,5 @@ test('a full disk is logged when it begins and when it ends', async () => {
   expect(b.warnings).toEqual([
     expect.stringContaining('After a crash of this node, lamps may stay on'),
   ])
-  expect(b.infos.filter((line) => line.includes('This is over: After a crash'))).toHaveLength(1)
+  expect(b.infos.filter((line) => line.includes('Resolved: After a crash'))).toHaveLength(1)
 })

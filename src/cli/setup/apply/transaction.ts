@@ -69,7 +69,7 @@ export class Transaction {
         this.#timeouts.timeoutMs,
         this.#interrupt.signal,
       )
-      if (!hasStopped) return ['The node still runs.']
+      if (!hasStopped) return ['The node is still running.']
 
       await this.#applyToAsterisk()
       await this.#service.control('start')

@@ -58,7 +58,7 @@ function duplicatesIn(pbx: Pbx, { sections }: AsteriskConf): string[] {
         ? `${section.place.file} is included twice: remove one #include`
         : `remove the section at ${theirs}`
     return [
-      `The ${type} [${section.name}] stands at ${one} and at ${other}, ` +
+      `The ${type} [${section.name}] is defined at ${one} and at ${other}, ` +
         `so Asterisk would start without any ${type}: ${remedy}.`,
     ]
   }

@@ -17,7 +17,7 @@ export function checkSorcery(pbx: Pbx, types: readonly ObjectType[]): string[] {
     .filter((type) => !isReadFromFile(pbx, type))
     .map(
       (type) =>
-        `Asterisk takes each ${type} from ${sourcesOf(pbx, type).join(' and ')} only: ` +
+        `Asterisk reads each ${type} from ${sourcesOf(pbx, type).join(' and ')} only: ` +
         `add "${type}=config,pjsip.conf,criteria=type=${type}" to [${sorcerySections[type]}] ` +
         `of ${pbx.pathOf('sorcery.conf')}, and restart Asterisk.`,
     )
@@ -32,7 +32,7 @@ function checkClusterKey(node: NodeConf): string[] {
   const isFirstTime = node.sharesCallTargets && !node.isGenerated('password_file')
   if (!isFirstTime || node.keyFile !== undefined) return []
   return [
-    `${node.chosenAt('follow')}: a forwarding sends calls to any number, so it needs a cluster ` +
+    `${node.chosenAt('follow')}: call forwarding sends calls to any number, so it needs a cluster ` +
       'key: run "lampfield invite".',
   ]
 }
@@ -58,7 +58,7 @@ function checkIdentifierOrder(pbx: Pbx): string[] {
   const where = place === undefined ? 'into its global settings of pjsip' : `at ${placeText(place)}`
   const order = identifiers.filter((name) => name !== 'ip').toSpliced(anonymous, 0, 'ip')
   return [
-    'Asterisk takes the node for the endpoint anonymous: ' +
+    'Asterisk identifies the node as the endpoint anonymous: ' +
       `write "endpoint_identifier_order=${order.join(',')}" ${where}, and restart Asterisk.`,
   ]
 }

@@ -137,7 +137,7 @@ class AddressPlanner {
     if (this.editor.pbx.isFreepbx) {
       this.#block(
         'Asterisk has no UDP transport for pjsip with an IPv4 address: in FreePBX, open ' +
-          'Settings > Asterisk SIP Settings > SIP Settings [chan_pjsip], switch udp on, apply ' +
+          'Settings > Asterisk SIP Settings > SIP Settings [chan_pjsip], enable udp, apply ' +
           'the configuration, and restart Asterisk.',
       )
     }

@@ -32,21 +32,20 @@ function planAccessLists(editor: ConfigEditor, node: Address): void {
   for (const { value, place } of aclVariables(pbx.readConf('sorcery.conf').sections)) {
     if (value.startsWith('config,pjsip.conf')) continue
     findings.suspects.push(
-      `Asterisk takes access lists from ${value} (${placeText(place)}): ` +
+      `Asterisk reads ACLs from ${value} (${placeText(place)}): ` +
         `end each of them with "${permit}".`,
     )
   }
   for (const name of names) {
     if (lists.some((list) => list.name === name)) continue
     findings.suspects.push(
-      `The access list ${name} is not in acl.conf. If it is in a database, ` +
-        `end it with "${permit}".`,
+      `The ACL ${name} is not in acl.conf. If it is in a database, end it with "${permit}".`,
     )
   }
 
   const refusing = lists.filter((list) => contains(deniedNetworks(list), node))
   for (const list of lastFirst(refusing)) {
-    editor.appendToSection(list, permit, 'which refuses the node')
+    editor.appendToSection(list, permit, 'which denies the node')
   }
 }
 
@@ -93,8 +92,8 @@ function describeRival(rival: Identify, section: Section | undefined, exclusion:
       ? 'in the database or in pjsip_wizard.conf'
       : `at ${placeText(section.place)}`
   return (
-    `The identify section [${rival.name}] ${where} also matches the node, so Asterisk may take ` +
-    `it for the endpoint ${rival.endpoint}: add "${exclusion}" there, or choose another address ` +
+    `The identify section [${rival.name}] ${where} also matches the node, so Asterisk may match ` +
+    `it to the endpoint ${rival.endpoint}: add "${exclusion}" there, or choose another address ` +
     'with sip_listen.'
   )
 }

@@ -60,14 +60,14 @@ export class ConfigEditor {
     if (this.pbx.isEditable(end.file)) {
       this.#edit(end.file, reason, (lines) => lines.toSpliced(end.line, 0, marked(line)))
     } else {
-      const remedy = 'FreePBX writes this file, so make the change in its web page'
+      const remedy = 'FreePBX writes this file, so make the change in its GUI'
       this.findings.blockers.push(`${placeText(end)}: ${reason}. ${remedy}.`)
     }
   }
 
   commentOut({ file, line }: Place, why: string): void {
     const text = this.draft.read(file)!.split('\n')[line - 1]!
-    const reason = `switch off "${text.trim()}", ${why}`
+    const reason = `comment out "${text.trim()}", ${why}`
     this.#edit(file, reason, (lines) => lines.with(line - 1, commentedOut(text)))
   }
 
@@ -79,7 +79,7 @@ export class ConfigEditor {
     const files = [...parents, 'acl.conf', 'modules.conf'].flatMap(
       (name) => this.pbx.readConf(name).files,
     )
-    for (const file of files) this.#edit(file, 'take back the lines of the setup', unmarked)
+    for (const file of files) this.#edit(file, 'revert the changes of the setup', unmarked)
   }
 
   #includeCount(parent: ParentFile): number {

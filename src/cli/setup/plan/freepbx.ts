@@ -38,7 +38,7 @@ export function planFreepbx(
   editor.writeGenerated(
     'extensions.conf',
     generatedHeader + parts.filter(Boolean).join('\n'),
-    'lamps, pickup and queue agents across servers',
+    'BLF hints, pickup and queue agents across servers',
   )
 
   const users = [...unusualPhones].map(([user, phones]) => `${user}, ${phones.join('&')}`)

@@ -72,7 +72,7 @@ function planIdlePjsip(editor: ConfigEditor): void {
   if (dormant !== undefined) {
     findings.blockers.push(
       `Asterisk runs without res_pjsip.so, and with it the section [${dormant.name}] at ` +
-        `${placeText(dormant.place)} would begin to work: remove that section, or load the ` +
+        `${placeText(dormant.place)} would take effect: remove that section, or load the ` +
         'module yourself.',
     )
   }

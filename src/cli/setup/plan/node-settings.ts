@@ -43,7 +43,7 @@ export function planNodeSettingsRemoval(draft: Draft, { file, isSetUp }: NodeCon
   const lines = unmarked(
     current.map((line) => (needsHeader && line === marked('[asterisk]') ? '[asterisk]' : line)),
   )
-  draft.write(file, lines && inUtf8(lines.join('\n')), 'take back the lines of the setup')
+  draft.write(file, lines && inUtf8(lines.join('\n')), 'revert the changes of the setup')
 }
 
 /** The keys that the administrator has set in [asterisk]. */

@@ -25,7 +25,7 @@ export function planPassword(draft: Draft, node: NodeConf): PasswordPlan {
   if (!isNeeded || node.keyFile === undefined) return { credentials, nodeSettings: [] }
 
   const password = randomBytes(18).toString('hex')
-  const reason = 'a password, so that only the node can set a forwarding'
+  const reason = 'a password, so that only the node can set call forwarding'
   // The node can read its cluster key, and other users cannot.
   draft.write(file, `${password}\n`, reason, { secret: statSync(node.keyFile) })
   return { credentials: { username: name, password }, nodeSettings }
