@@ -12,6 +12,13 @@ export type ProblemKind =
   | 'astdb-mismatch'
   | 'insecure-feature'
 
+/** Ends a message whose cause the node cannot see. */
+export const setupAdvice = 'To check its configuration, run "lampfield asterisk setup".'
+
+/** A message as the setup itself prints it. */
+export const withoutSetupAdvice = (message: string): string =>
+  message.replace(` ${setupAdvice}`, '')
+
 export interface ProblemEvent {
   readonly phase: 'begun' | 'over'
   readonly sentence: string

@@ -3,6 +3,7 @@
  * the requests of Asterisk.
  */
 import type { Clock } from '../../cluster/environment.ts'
+import { setupAdvice } from '../problems.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
 import { addressText, type AsteriskSettings } from '../settings.ts'
 import {
@@ -148,25 +149,24 @@ export class Connection {
   #describeRefusal({ status, reason }: SipResponse): string {
     const address = addressText(this.socket.peer)
     const remedy = this.#remedyFor(status)
-    return `Asterisk at ${address} refuses this node (${status} ${reason}): ${remedy}.`
+    return `Asterisk at ${address} refuses this node (${status} ${reason}). ${remedy}`
   }
 
   #remedyFor(status: number): string {
     const { node, settings } = this.#options
-    const runSetup = 'run "lampfield asterisk setup", which names the cause'
     if (status === 489) {
       return (
-        'load its module res_pjsip_publish_asterisk.so. If Asterisk refuses to load it, there is ' +
+        'Load its module res_pjsip_publish_asterisk.so. If Asterisk refuses to load it, there is ' +
         `no entity ID: set "entityid = ${node.entity}" in [options] of asterisk.conf, and ` +
-        'restart Asterisk'
+        'restart Asterisk.'
       )
     }
     if (status === 401 && settings.credentials !== undefined) {
       return (
-        'compare username and password in [asterisk] of lampfield.conf with its auth section, ' +
-        `or ${runSetup}`
+        'Compare username and password in [asterisk] of lampfield.conf with its auth section. ' +
+        setupAdvice
       )
     }
-    return runSetup
+    return setupAdvice
   }
 }

@@ -2,7 +2,7 @@
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import type { MemberView } from '../../cluster/views.ts'
-import type { Problems } from '../problems.ts'
+import { setupAdvice, type Problems } from '../problems.ts'
 import { addressText } from '../settings.ts'
 import type { SipSocket } from '../sip/socket.ts'
 import type { Identity } from './identity.ts'
@@ -120,8 +120,7 @@ export class Watchdog {
     }
     problems.raise(
       'no-reports',
-      `Asterisk at ${this.#address} accepts states, but reports none: ` +
-        'run "lampfield asterisk setup", which names the cause.',
+      `Asterisk at ${this.#address} accepts states, but reports none. ${setupAdvice}`,
     )
   }
 
@@ -154,11 +153,7 @@ export class Watchdog {
     node.standBy(true)
 
     for (const event of eventPackages) problems.clear(`${event}-refused`)
-    problems.raise(
-      'no-response',
-      `Asterisk does not answer at ${this.#address}. If it runs, its pjsip transport has ` +
-        'another address: run "lampfield asterisk setup", which asks Asterisk for it.',
-    )
+    problems.raise('no-response', `Asterisk does not answer at ${this.#address}. ${setupAdvice}`)
 
     // An Asterisk with another port publishes from it again when it starts.
     socket.resetPeer()

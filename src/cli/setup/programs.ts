@@ -55,5 +55,5 @@ function describeFailure(command: string, result: ProgramResult): string {
     return 'the program asterisk is not in PATH: install Asterisk first, and run this command as root'
   }
   const detail = result.kind === 'exited' ? result.output.trim() : result.error.message
-  return `Asterisk must run, and this command needs root. ${detail}`
+  return `the Asterisk console, which needs root, did not run "${command}": ${detail}`
 }

@@ -12,8 +12,10 @@ import { CommandError } from '../command-error.ts'
 import type { Call } from '../commands/command.ts'
 import { paint } from '../terminal.ts'
 import { Transaction } from './apply/transaction.ts'
+import { checkHints } from './check/hints.ts'
 import { checkQueueMembers } from './check/queues.ts'
 import { confirmPlan, printFailure, printPlan, printSuccess } from './dialog.ts'
+import { readHints } from './inspect/dialplan.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 import { ifServed, readBoundAddress } from './inspect/running-node.ts'
@@ -50,6 +52,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
     assertApplicable(plan)
   }
 
+  plan.findings.notes.push(...checkHints(await readHints()))
   const problems = await new Transaction(plan, client, stdout).connect()
   if (problems.length > 0) printFailure(stdout, problems)
   else printSuccess(stdout, plan, await verifyCluster(client))

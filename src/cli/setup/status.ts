@@ -8,6 +8,9 @@ import { LampfieldError } from '../../model/error.ts'
 import { CommandError } from '../command-error.ts'
 import type { Flags } from '../configuration/configuration.ts'
 import type { Change } from '../files/draft.ts'
+import { checkHints } from './check/hints.ts'
+import { checkLoopback } from './check/loopback.ts'
+import { readHints } from './inspect/dialplan.ts'
 import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { planSetup, type Plan } from './plan/plan.ts'
@@ -32,7 +35,7 @@ export async function asteriskStatus(
   return { ...status, problems: [...(await diagnose(status, flags, env)), ...status.problems] }
 }
 
-/** Whether the setup must run again, for "lampfield check". */
+/** What the configuration of Asterisk needs, such as another setup, for "lampfield check". */
 export async function setupAdvice(
   status: BridgeStatus | undefined,
   flags: Flags,
@@ -49,11 +52,14 @@ async function diagnose(
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): Promise<string[]> {
+  const findings: string[] = []
   try {
-    return await diagnoseConnection(status, new NodeConf(flags, env))
+    findings.push(...(await diagnoseConnection(status, new NodeConf(flags, env))))
+    findings.push(...checkHints(await readHints(consoleTimeoutMs)))
+    return findings
   } catch (error) {
     const isExpected = error instanceof LampfieldError || error instanceof CommandError
-    if (isExpected || (error as NodeJS.ErrnoException).code === 'EACCES') return []
+    if (isExpected || (error as NodeJS.ErrnoException).code === 'EACCES') return findings
     throw error
   }
 }
@@ -70,6 +76,9 @@ async function diagnoseConnection(
   const plan = await planSetup(running, node, { boundAddress: status?.sipListen })
   const { blockers, suspects } = plan.findings
   if (blockers.length > 0) return blockers
+
+  const rewritten = isHealthy ? [] : await checkLoopback(plan.settings)
+  if (rewritten.length > 0) return rewritten
 
   const steps = neededSteps(plan, node, { isHealthy })
   if (steps.length > 0) {

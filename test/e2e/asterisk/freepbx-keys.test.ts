@@ -338,6 +338,30 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with Free
     expect(await a.run('lampfield asterisk setup')).not.toContain('Pickup')
   })
 
+  /** Runs the setup on the third server while `sed` has changed one of its files. */
+  async function setUpWithEdit(name: string, script: string): Promise<string> {
+    const file = `/etc/asterisk/${name}`
+    onTestFinished(async () => void (await c.run(`mv ${file}.old ${file}`)))
+    await c.run(`sed -i.old '${script}' ${file}; asterisk -rx "dialplan reload"`)
+    return c.run('lampfield asterisk setup')
+  }
+
+  test('the setup notes an IAX2 trunk that has from-internal only in its incoming section', async () => {
+    const script = 's/friend/peer/; s/^context/[sister-in]\\ntype=user\\n&/'
+
+    expect(await setUpWithEdit('iax.conf', script)).toMatch(
+      /note: Pickup .*\[sister-in\].* to the outgoing section/,
+    )
+  })
+
+  test('the setup notes a disabled feature code for pickup', async () => {
+    const script = '/^.app-pickup.$/,/Hangup/d'
+
+    expect(await setUpWithEdit('extensions_additional.conf', script)).toMatch(
+      /note: Pickup .*enable Directed Call Pickup/,
+    )
+  })
+
   test('a login lights no lamp on the other server', async () => {
     const [own, other, later] = [
       await phone(201).watch('*45200*400'),

@@ -36,7 +36,7 @@ const realtime = (more = ''): Files => ({
   'pjsip.conf': `${udp}[retired]\ntype=endpoint\n`,
 })
 
-describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
+describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', () => {
   const life = fileLifetime()
   let [server, other] = [] as unknown as [PbxServer, PbxServer]
   let hasChanSip = false
@@ -286,6 +286,64 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl'))('the setup', () => {
     expect(await attempt('lampfield asterisk setup')).toMatch(/exit 0$/)
     await statesFlow()
     expect(await server.run('lampfield settings')).toMatch(/mailbox_storage +shared/)
+  })
+
+  test('works with a memory cache that hides endpoints from their list', async () => {
+    const sources = [
+      'endpoint=config,pjsip.conf,criteria=type=endpoint',
+      'endpoint/cache=memory_cache',
+      'endpoint=realtime,ps_endpoints',
+    ]
+    await begin({ ...realtime(), 'sorcery.conf': `[res_pjsip]\n${sources.join('\n')}\n` })
+
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
+    await statesFlow()
+  })
+
+  test('lists the hints whose spelling does not follow other servers', async () => {
+    const hints = ['pjsip/T2_101', 'custom:door', 'PJSIP/T2_102', 'Custom:gate']
+    const lines = hints.map((hint, index) => `exten => ${index},hint,${hint}\n`)
+    await begin({ 'extensions.conf': `[keys]\n${lines.join('')}` })
+    const stateOf = (extension: number): Promise<string> =>
+      server.manager.get(`EXTENSION_STATE(${extension}@keys)`)
+
+    for (const command of ['setup --yes', 'status']) {
+      expect((await attempt(`lampfield asterisk ${command}`)).match(/The hint .*/g)).toEqual([
+        'The hint 0@keys does not follow other servers: write PJSIP/T2_101 instead of pjsip/T2_101.',
+        'The hint 1@keys does not follow other servers: write Custom:door instead of custom:door.',
+      ])
+    }
+
+    for (const device of ['PJSIP/T2_101', 'Custom:door', 'PJSIP/T2_102', 'Custom:gate']) {
+      await other.run(`lampfield set ${device} INUSE`)
+    }
+    await expect.poll(() => Promise.all([2, 3].map(stateOf))).toEqual(['INUSE', 'INUSE'])
+    expect(await Promise.all([0, 1].map(stateOf))).not.toContain('INUSE')
+  })
+
+  test('reports a masquerading rule that rewrites loopback', async (t) => {
+    const nft = (script: string): void =>
+      void execFileSync('nsenter', ['--net', '--target', server.pid, 'nft', script])
+    await begin({})
+    nft('add table nat; add chain nat out { type nat hook postrouting priority 100; }')
+    t.onTestFinished(() => nft('delete table nat'))
+    nft('add rule nat out meta l4proto udp masquerade')
+
+    const output = await attempt('lampfield asterisk setup --yes')
+    expect(output).toMatch(/arrive from another address.*exclude the interface lo[^]*exit 1$/)
+    expect(output).not.toContain('run "lampfield asterisk setup"')
+    expect(await attempt('lampfield asterisk status')).toContain('arrive from another address')
+
+    nft('flush table nat; add rule nat out oifname != lo masquerade')
+    expect(await attempt('lampfield asterisk status')).not.toContain('another address')
+  })
+
+  test('notes that polled mailboxes can make an MWI lamp flicker', async () => {
+    await begin({ 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
+
+    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
+      /note: .*flickers.*set pollmailboxes to no/,
+    )
   })
 
   test('the status names an access list that was added later', async () => {

@@ -172,7 +172,7 @@ test.concurrent('an Asterisk that does not answer is reported within 10 s, with 
   a.asterisk.kill()
   await until(() => a.warnings.length > 0)
   expect(a.warnings[0]).toMatch(
-    `Asterisk does not answer at 127.0.0.1:${a.asterisk.port}. If it runs, its pjsip transport has another address: run "lampfield asterisk setup"`,
+    `Asterisk does not answer at 127.0.0.1:${a.asterisk.port}. To check its configuration, run "lampfield asterisk setup"`,
   )
   expect(a.bridge.status()).toMatchObject({
     connected: false,
@@ -190,7 +190,9 @@ test.concurrent('an Asterisk without the configuration is reported, and works as
   await a.asterisk.start()
   await until(() => a.bridge.status().problems.length > 0)
   expect(a.bridge.status().problems).toEqual([
-    expect.stringMatching(/refuses this node \(401 .*\): run "lampfield asterisk setup"/),
+    expect.stringMatching(
+      /refuses this node \(401 .*\)\. To check .* run "lampfield asterisk setup"/,
+    ),
   ])
   a.asterisk.status = undefined
   a.asterisk.reload()

@@ -7,6 +7,7 @@ import type { ControlClient } from '../../../control/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
 import { CommandError } from '../../command-error.ts'
 import type { Output } from '../../terminal.ts'
+import { checkLoopback } from '../check/loopback.ts'
 import { LogTail } from '../inspect/logs.ts'
 import { isNodeRunning, readBoundAddress } from '../inspect/running-node.ts'
 import type { Plan } from '../plan/plan.ts'
@@ -55,7 +56,7 @@ export class Transaction {
       if (problems.length === 0) return []
 
       const quotes = log.quote([settings.name, settings.sipListen.host, 'pjsip.conf', ...modules])
-      return [...problems, ...quotes, ...findings.suspects]
+      return [...problems, ...quotes, ...(await checkLoopback(settings)), ...findings.suspects]
     })
   }
 

@@ -11,10 +11,31 @@ interface Trunk {
 
 /** Returns notes. */
 export function checkPickup(pbx: Pbx, pickup: Pickup | undefined): string[] {
-  if (pickup === undefined || trunksOf(pbx).some(({ section }) => isInternal(section))) return []
-  const remedy = 'give the trunk between two servers the context from-internal on both'
-  return [`Pickup with ${pickup.code} reaches no other server: ${remedy}.`]
+  if (pickup === undefined) {
+    return [
+      'Pickup across servers is not set up, because the dialplan has no feature code for it: ' +
+        'enable Directed Call Pickup in Admin > Feature Codes, and run the setup again.',
+    ]
+  }
+
+  const internal = trunksOf(pbx).filter(({ section }) => isInternal(section))
+  const incoming = pbx.readConf('iax.conf').sections.filter(isIncoming).find(isInternal)
+  if (incoming !== undefined && !internal.some(({ driver }) => driver === 'IAX2')) {
+    return [
+      `Pickup with ${pickup.code} uses no IAX2 trunk, because only the incoming section ` +
+        `[${incoming.name}] has the context from-internal: if it belongs to another server, add ` +
+        '"context=from-internal" to the outgoing section (PEER Details) of that trunk.',
+    ]
+  }
+
+  if (internal.length > 0) return []
+  return [
+    `Pickup with ${pickup.code} reaches no other server: give the trunk between two servers the ` +
+      'context from-internal on both. IAX2 and chan_sip need it in the outgoing section too.',
+  ]
 }
+
+const isIncoming = (section: Section): boolean => variableOf(section, 'type')?.value === 'user'
 
 const isInternal = (section: Section): boolean =>
   variableOf(section, 'context')?.value === 'from-internal'

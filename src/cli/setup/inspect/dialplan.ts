@@ -8,6 +8,12 @@ export interface Extension {
   readonly applications: ReadonlyMap<number, string>
 }
 
+export interface DialplanHint {
+  readonly extension: string
+  readonly context: string
+  readonly hint: string
+}
+
 /** A feature code of FreePBX such as `**`, which administrators can change. */
 export interface FeatureCode {
   readonly code: string
@@ -18,6 +24,17 @@ export interface FeatureCode {
 /** The extensions of a context, without those of its includes. */
 export async function readExtensions(context: string): Promise<Extension[]> {
   return parseExtensions(await runConsole(`dialplan show ${context}`))
+}
+
+/** The hints of all contexts. `core show hints` would truncate them. */
+export async function readHints(timeoutMs?: number): Promise<DialplanHint[]> {
+  const listing = await runConsole('dialplan show', timeoutMs)
+  return listing.split(/^\[ Context '/m).flatMap((part) => {
+    const context = part.slice(0, part.indexOf("'"))
+    return parseExtensions(part).flatMap(({ name: extension, hint }) =>
+      hint === undefined ? [] : { extension, context, hint },
+    )
+  })
 }
 
 export function featureCodeOf(extensions: readonly Extension[]): FeatureCode | undefined {

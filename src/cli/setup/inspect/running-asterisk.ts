@@ -71,6 +71,11 @@ export async function inspectAsterisk(firstTimeoutMs?: number): Promise<RunningA
   }
 }
 
+/** `pjsip list endpoints` omits those behind a `memory_cache`, so this asks for one by name. */
+export async function hasEndpoint(name: string): Promise<boolean> {
+  return /^ Endpoint: {2}[^<]/m.test(await runConsole(`pjsip show endpoint "${name}"`))
+}
+
 /** The name of an endpoint as the console lists it: truncated, and only up to a slash. */
 export const listedName = (endpoint: string): string =>
   endpoint.split('/')[0]!.slice(0, nameMaxBytes).trim()

@@ -25,5 +25,12 @@ export function planVoicemail(
         `mailbox_storage to shared in ${node.file}, and restart the node.`,
     )
   }
+  if (pbx.pollsMailboxes && storage === 'separate') {
+    const where = pbx.isFreepbx ? 'Settings > Voicemail Admin' : pbx.pathOf('voicemail.conf')
+    findings.notes.push(
+      'From Asterisk 17 on, the MWI lamp of a mailbox that exists on two servers flickers at each ' +
+        `poll. Unless another program changes the spool, set pollmailboxes to no in ${where}.`,
+    )
+  }
   return { isStorageUnknown, nodeSettings: [['mailbox_storage', storage]] }
 }

@@ -1,6 +1,12 @@
 /** Whether Asterisk has, after the reload, all that it had before and all that the plan adds. */
+import { sectionsOfType } from '../inspect/asterisk-conf.ts'
 import type { LogTail } from '../inspect/logs.ts'
-import { inspectAsterisk, isTruncated, listedName } from '../inspect/running-asterisk.ts'
+import {
+  hasEndpoint,
+  inspectAsterisk,
+  isTruncated,
+  listedName,
+} from '../inspect/running-asterisk.ts'
 import { isOwnTransport } from '../plan/addresses.ts'
 import type { Plan } from '../plan/plan.ts'
 
@@ -8,16 +14,15 @@ import type { Plan } from '../plan/plan.ts'
 const namesMax = 5
 
 /** Returns the problems. */
-export async function verifyLoaded({ pbx, settings, modules }: Plan): Promise<string[]> {
+export async function verifyLoaded(plan: Plan): Promise<string[]> {
+  const { pbx, settings, modules } = plan
   const before = pbx.running
   const after = await inspectAsterisk()
 
   const failed = modules.find((module) => !after.modules.has(module))
   if (failed !== undefined) return [`Asterisk cannot load ${failed}.`]
 
-  const listed = new Set(after.endpoints)
-  const expected = new Set([...before.endpoints, listedName(settings.name)])
-  const endpoints = [...expected].filter((name) => !listed.has(name))
+  const endpoints = await findMissingEndpoints(plan, new Set(after.endpoints))
   const transports = before.transports
     .filter((transport) => !isOwnTransport(transport, settings))
     .filter((transport) => !after.transports.some(({ name }) => name === transport.name))
@@ -27,9 +32,23 @@ export async function verifyLoaded({ pbx, settings, modules }: Plan): Promise<st
     ...transports.map(({ name }) => `the transport ${name}`),
   ]
   if (missing.length === 0) return []
-  return [
-    `Asterisk has not loaded ${missing.slice(0, namesMax).join(', ')}. If sorcery.conf has changed since it started, restart Asterisk.`,
-  ]
+  return [`After the reload, Asterisk does not have ${missing.slice(0, namesMax).join(', ')}.`]
+}
+
+async function findMissingEndpoints(
+  { pbx, settings }: Plan,
+  listed: ReadonlySet<string>,
+): Promise<string[]> {
+  const sections = sectionsOfType(pbx.readConf('pjsip.conf'), 'endpoint')
+  const fullNames = new Map(sections.map(({ name }) => [listedName(name), name]))
+
+  const missing: string[] = []
+  for (const name of new Set([...pbx.running.endpoints, listedName(settings.name)])) {
+    if (listed.has(name) || (await hasEndpoint(fullNames.get(name) ?? name))) continue
+    missing.push(name)
+    if (missing.length === namesMax) break
+  }
+  return missing
 }
 
 /** A reload retains an endpoint whose section has an error, and only the log says so. */

@@ -1,5 +1,6 @@
 /** Whether a state goes from the restarted node to Asterisk and back. */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
+import { withoutSetupAdvice } from '../../../asterisk/problems.ts'
 import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { ControlClient } from '../../../control/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
@@ -31,14 +32,15 @@ export async function verifyRoundTrip(
     return last.problems.length === 0 || (last.isRefused === true && Date.now() > refusalDeadline)
   }
   await pollUntil(isDecided, timeoutMs, signal)
-  return last.problems
+  return last.problems.map(withoutSetupAdvice)
 }
 
 async function observe(client: ControlClient, settings: AsteriskSettings): Promise<Observation> {
   try {
     const { sipListen, problems, link, roundTrip } = await client.asterisk<BridgeStatus>()
-    if (sipListen !== addressText(settings.sipListen)) {
-      return { problems: ['The node runs with another configuration.'] }
+    const planned = addressText(settings.sipListen)
+    if (sipListen !== planned) {
+      return { problems: [`The node listens at ${sipListen}, and not at ${planned}.`] }
     }
     if (problems.length > 0) return { problems, isRefused: link === 'refused' }
     return { problems: roundTrip ? [] : ['Asterisk has not reported its states.'] }
