@@ -63,7 +63,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     await agree()
   })
 
-  test('a lamp is right on all servers, whichever sets it', async () => {
+  test('a device state replicates from any server to all others', async () => {
     await a.console('devstate change Custom:lamp INUSE')
     await show('Custom:lamp', 'INUSE')
     await b.console('devstate change Custom:lamp RINGING')
@@ -73,7 +73,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     ).toMatchObject({ StatusText: 'InUse&Ringing' })
   })
 
-  test('a queue leaves an agent alone who talks on another server, and rings her when that server is gone', async () => {
+  test('a queue skips an agent who is busy on another server, until that server is gone', async () => {
     await b.console('devstate change Custom:ann NOT_INUSE')
     await show('Custom:ann', 'NOT_INUSE')
     expect(await ringing(a, 'first')).toEqual(['Ann', 'Bob'])
@@ -87,7 +87,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     await show('Custom:ann', 'INUSE')
   })
 
-  test('what a program sets is on the phones of its own server too, also over a state of Asterisk', async () => {
+  test('a state that a program sets overrides that of its own Asterisk', async () => {
     await c.run('lampfield set Custom:door INUSE')
     await show('Custom:door', 'INUSE')
     await c.run('lampfield unset Custom:door')
@@ -100,7 +100,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     await show('Custom:gate', 'NOT_INUSE')
   })
 
-  test('a message lights the lamp of its mailbox on all servers, and a program can switch it off', async () => {
+  test('the MWI lamp follows a mailbox on all servers', async () => {
     await a.run(notifyMailbox(1, 0))
     await show('MWI:100@default', 'INUSE')
     expect(await c.run('lampfield mwi get 100@default')).toContain('1')
@@ -108,7 +108,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     await show('MWI:100@default', 'NOT_INUSE')
   })
 
-  test('an Asterisk that ignores everything for some seconds keeps its lamps, and one that ends loses them', async () => {
+  test('device states survive a frozen Asterisk, but not a crashed one', async () => {
     await a.console('devstate change Custom:busy INUSE')
     await show('Custom:busy', 'INUSE')
     const changes = await b.manager.watch('Custom:busy', 'INUSE')
@@ -147,7 +147,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     expect(changes.map((each) => each())).toEqual([[], [], []])
   })
 
-  test('the endpoint of the node is no lamp, in contrast to all others', async () => {
+  test('the state of the endpoint of the node is not shared', async () => {
     // Asterisk reports its endpoints when it starts.
     await b.killAsterisk()
     await b.startAsterisk()
@@ -156,7 +156,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     expect(await b.run('lampfield devices')).not.toContain('PJSIP/lampfield')
   })
 
-  test('without an entity ID Asterisk refuses, and the node names the remedy', async () => {
+  test('a missing entity ID is reported with its remedy', async () => {
     await c.run(
       "sed -i 's/^.options..*/&\\nentityid = 00:00:00:00:00:00/' /etc/asterisk/asterisk.conf",
     )
@@ -167,7 +167,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     )
   })
 
-  test('--undo withdraws the mailboxes of this server, and leaves those of a voicemail server that is dead', async () => {
+  test('--undo withdraws only the mailboxes of this server', async () => {
     const messages = (mailbox: number): Promise<string> =>
       c.run(`lampfield mwi get ${mailbox} || true`)
     await a.run(notifyMailbox(2, 0))

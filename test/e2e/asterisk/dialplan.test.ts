@@ -94,7 +94,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
     })
     afterEach(hangUp)
 
-    test('a call reaches a phone that is registered on the other server, and voicemail when no server has it', async () => {
+    test('a call is routed to the server where the phone is registered, or else to voicemail', async () => {
       const reachedVoicemail = (): boolean =>
         a.manager.events.some((event) => event['UserEvent'] === 'Voicemail')
       await rings(caller, '101', callee)
@@ -104,7 +104,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await until(reachedVoicemail)
     })
 
-    test('keys show the web phone and the mailbox of a user of the other server', async () => {
+    test('BLF keys show the web phone and the mailbox of a remote user', async () => {
       const [phone, mailbox] = [await caller.watch('101'), await colleague.watch('*98100')]
       await Phone.plug(b, 99_101)
       await b.manager.action('Originate', {
@@ -118,7 +118,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await expect.poll(mailbox).toBe('confirmed')
     })
 
-    test('**101 answers the call that rings on the other server, and is declined when none does', async () => {
+    test('**101 picks up only while the phone rings on the other server', async () => {
       const lamp = await caller.watch('101')
       await expect.poll(lamp).toBe('terminated')
       expect(await caller.dial('**101')).toBe(603)
@@ -128,7 +128,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await until(() => !callee.isRinging)
     })
 
-    test('a queue does not ring an agent of the other server who pauses or is called', async () => {
+    test('a queue skips a remote agent who is paused or ringing', async () => {
       const shows = (state: RegExp): Promise<void> =>
         until(async () => state.test(await a.console('queue show support')))
       await b.console('queue pause member PJSIP/102 queue support')
@@ -155,7 +155,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await during(1000, () => agent.calls.length === length)
     })
 
-    test('calls and queues reach the other server while either node is down or hangs, and its phones are unavailable', async () => {
+    test('calls and queues reach the other server while either node is down or frozen', async () => {
       // Only the other server has these phones.
       const hint = async (): Promise<unknown> =>
         (await a.manager.action('ExtensionState', { Exten: '103', Context: 'users' }))['StatusText']
@@ -176,7 +176,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await isConnected()
     })
 
-    test('a call arrives with a wrong token, and with the right one the node names the server', async () => {
+    test('call routing works with a wrong and with a right HTTP token', async () => {
       const token = 'Xq3+/c29tZSB0b2tlbiBpbiBiYXNlNjQ='
       const setGlobal = (Variable: string, Value: string): Promise<unknown> =>
         a.manager.action('Setvar', { Variable, Value })
@@ -191,7 +191,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await rings(caller, '101', callee)
     })
 
-    test('--undo names a member that only Lampfield keeps valid', async () => {
+    test('--undo lists a queue member that it leaves invalid', async () => {
       await a.console(
         'queue add member PJSIP/103@pbx2 to support penalty 0 as Bob state_interface PJSIP/103',
       )

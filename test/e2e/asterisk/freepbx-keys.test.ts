@@ -54,378 +54,381 @@ async function dialplanOf(server: PbxServer): Promise<Map<string, Map<number, st
   return dialplan
 }
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('keys on three servers with FreePBX', () => {
-  const life = fileLifetime()
-  let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
-  const phones = new Map<number, Phone>()
-  let dialplanBefore = new Map<string, Map<number, string>>()
-  const phone = (number: number): Phone => phones.get(number)!
-  const hangUp = (): Promise<void> => hangUpAll([a, b, c], [...phones.values()])
+describe.runIf(has('root', 'ip', 'mmdebstrap'))(
+  'BLF and feature keys on three servers with FreePBX',
+  () => {
+    const life = fileLifetime()
+    let [a, b, c] = [] as unknown as [PbxServer, PbxServer, PbxServer]
+    const phones = new Map<number, Phone>()
+    let dialplanBefore = new Map<string, Map<number, string>>()
+    const phone = (number: number): Phone => phones.get(number)!
+    const hangUp = (): Promise<void> => hangUpAll([a, b, c], [...phones.values()])
 
-  beforeAll(async () => {
-    ;[a, b, c] = (await startPbxServers(life, [berlin, paris, rome].map(freepbx))) as [
-      PbxServer,
-      PbxServer,
-      PbxServer,
-    ]
-    for (const [server, options] of [
-      [a, berlin],
-      [b, paris],
-      [c, rome],
-    ] as const) {
-      for (const user of options.extensions) {
-        await server.console(`database put AMPUSER ${user}/device ${user}`)
-        await server.console(`database put AMPUSER ${user}/voicemail default`)
-        await server.console(`database put DEVICE ${user}/dial PJSIP/${user}`)
+    beforeAll(async () => {
+      ;[a, b, c] = (await startPbxServers(life, [berlin, paris, rome].map(freepbx))) as [
+        PbxServer,
+        PbxServer,
+        PbxServer,
+      ]
+      for (const [server, options] of [
+        [a, berlin],
+        [b, paris],
+        [c, rome],
+      ] as const) {
+        for (const user of options.extensions) {
+          await server.console(`database put AMPUSER ${user}/device ${user}`)
+          await server.console(`database put AMPUSER ${user}/voicemail default`)
+          await server.console(`database put DEVICE ${user}/dial PJSIP/${user}`)
+        }
+        for (const number of options.phones!) phones.set(number, await Phone.plug(server, number))
       }
-      for (const number of options.phones!) phones.set(number, await Phone.plug(server, number))
-    }
-    await a.console('database put DEVICE 5002/type adhoc')
-    dialplanBefore = await dialplanOf(a)
-    await Promise.all([a, b, c].map((server) => server.run('lampfield asterisk setup --yes')))
-  })
-  afterEach(hangUp)
+      await a.console('database put DEVICE 5002/type adhoc')
+      dialplanBefore = await dialplanOf(a)
+      await Promise.all([a, b, c].map((server) => server.run('lampfield asterisk setup --yes')))
+    })
+    afterEach(hangUp)
 
-  test('a lamp shows each device of a user, also without the context bad-number', async () => {
-    const lamp = await phone(200).watch('101')
-    for (const device of [101, 99_101, 5001]) {
+    test('a lamp shows each device of a user, also without the context bad-number', async () => {
+      const lamp = await phone(200).watch('101')
+      for (const device of [101, 99_101, 5001]) {
+        await expect.poll(lamp).toBe('terminated')
+        await a.manager.action('Originate', {
+          Channel: `PJSIP/${device}`,
+          Application: 'Wait',
+          Async: 'true',
+        })
+        await expect.poll(lamp).toBe('early')
+        await hangUp()
+      }
+      // Another user can log in at the adhoc device 5002 at any time.
+      expect(await a.run('lampfield settings')).toMatch(/user +101, PJSIP\/5001 /)
+      expect(
+        (await b.manager.action('ExtensionState', { Exten: '701', Context: 'from-internal' }))[
+          'Hint'
+        ],
+      ).toBe('park:701@parkedcalls')
+    })
+
+    test('a planned restart does not change the BLF lamp of a second phone', async () => {
+      const lamp = await phone(200).watch('101')
       await expect.poll(lamp).toBe('terminated')
       await a.manager.action('Originate', {
-        Channel: `PJSIP/${device}`,
+        Channel: 'PJSIP/5001',
         Application: 'Wait',
         Async: 'true',
+        Timeout: '120000',
       })
       await expect.poll(lamp).toBe('early')
+      await a.run('systemctl restart')
+      await during(6000, () => lamp() === 'early')
       await hangUp()
-    }
-    // Another user can log in at the adhoc device 5002 at any time.
-    expect(await a.run('lampfield settings')).toMatch(/user +101, PJSIP\/5001 /)
-    expect(
-      (await b.manager.action('ExtensionState', { Exten: '701', Context: 'from-internal' }))[
-        'Hint'
-      ],
-    ).toBe('park:701@parkedcalls')
-  })
-
-  test('a planned restart of the node leaves the lamp of a further device as it is', async () => {
-    const lamp = await phone(200).watch('101')
-    await expect.poll(lamp).toBe('terminated')
-    await a.manager.action('Originate', {
-      Channel: 'PJSIP/5001',
-      Application: 'Wait',
-      Async: 'true',
-      Timeout: '120000',
+      await expect.poll(lamp).toBe('terminated')
     })
-    await expect.poll(lamp).toBe('early')
-    await a.run('systemctl restart')
-    await during(6000, () => lamp() === 'early')
-    await hangUp()
-    await expect.poll(lamp).toBe('terminated')
-  })
 
-  test.each([
-    ['the other server', 200, 101],
-    ['the other server, whose route is by IAX2', 200, 120],
-    ['the own server', 110, 101],
-  ])('** answers a call that rings on %s', async (_, picker, callee) => {
-    const lamp = await phone(picker).watch(String(callee))
-    await expect.poll(lamp).toBe('terminated')
-    expect(await phone(picker).dial(`**${callee}`)).toBe(603)
-    const call = phone(100).dial(String(callee))
-    await expect.poll(lamp).toBe('early')
-    expect([await phone(picker).dial(`**${callee}`), await call]).toEqual([200, 200])
-    await until(() => !phone(callee).isRinging)
-  })
+    test.each([
+      ['the other server', 200, 101],
+      ['the other server, whose route is by IAX2', 200, 120],
+      ['the own server', 110, 101],
+    ])('** answers a call that rings on %s', async (_, picker, callee) => {
+      const lamp = await phone(picker).watch(String(callee))
+      await expect.poll(lamp).toBe('terminated')
+      expect(await phone(picker).dial(`**${callee}`)).toBe(603)
+      const call = phone(100).dial(String(callee))
+      await expect.poll(lamp).toBe('early')
+      expect([await phone(picker).dial(`**${callee}`), await call]).toEqual([200, 200])
+      await until(() => !phone(callee).isRinging)
+    })
 
-  test('a member of a ring group picks up its call with **600', async () => {
-    const call = phone(102).dial('600')
-    await until(() => phone(110).isRinging && phone(120).isRinging)
+    test('a member of a ring group picks up its call with **600', async () => {
+      const call = phone(102).dial('600')
+      await until(() => phone(110).isRinging && phone(120).isRinging)
 
-    expect(await phone(100).dial('**600')).toBe(603)
-    expect(await phone(110).dial('**600')).toBe(200)
-    expect(await call).toBe(200)
-  })
-
-  test('the setup replaces no dialplan step but the hang-up after a failed Pickup()', async () => {
-    const replaced: string[] = []
-    for (const [number, steps] of await dialplanOf(a)) {
-      const before = dialplanBefore.get(number)!
-      for (const [priority, step] of steps) {
-        if (step === before.get(priority)) continue
-        const previous = before.get(priority - 1)?.split('(')[0]
-        replaced.push(`${number}: ${before.get(priority)} after ${previous}`)
-      }
-    }
-
-    expect(replaced).toEqual([
-      '**101: Hangup() after Pickup',
-      '**110: Hangup() after Pickup',
-      '**120: Hangup() after Pickup',
-    ])
-  })
-
-  test('a pickup never reaches the carrier, although a call does', async () => {
-    void phone(100).dial('110')
-    await expect.poll(await phone(200).watch('110')).toBe('early')
-    expect(await phone(200).dial('**110')).toBe(200)
-    await hangUp()
-    // The other server declines, as when the ringing has just ended.
-    await a.run('lampfield set PJSIP/102 RINGING')
-    await expect.poll(await phone(200).watch('102')).toBe('early')
-    expect(await phone(200).dial('**102')).toBeGreaterThan(400)
-    expect(phone(49).calls).toEqual([])
-    void phone(200).dial('110')
-    await expect.poll(() => phone(49).calls).toEqual(['110'])
-  })
-
-  test('a pickup takes the next trunk when one is disabled', async () => {
-    await b.manager.action('Setvar', { Variable: 'OUTDISABLE_3', Value: 'on' })
-    void phone(100).dial('101')
-    await expect.poll(await phone(200).watch('101')).toBe('early')
-    const status = await phone(200).dial('**101')
-    await b.manager.action('Setvar', { Variable: 'OUTDISABLE_3', Value: 'off' })
-    expect(status).toBe(200)
-    expect(await b.console('core show channels concise')).toContain('IAX2/sister')
-  })
-
-  test('after a pickup the call has no variable of ours, and can be transferred to an outside number', async () => {
-    void phone(100).dial('101')
-    await expect.poll(await phone(200).watch('101')).toBe('early')
-    expect(await phone(200).dial('**101')).toBe(200)
-
-    const channels = (await b.console('core show channels concise')).match(/^[^!\n]+/gm)!
-    expect(channels).toHaveLength(2)
-    for (const channel of channels) {
-      const [, variables] = /Variables:([^]*?)CDR Variables/.exec(
-        await b.console(`core show channel ${channel}`),
-      )!
-      // Asterisk and FreePBX write their variables in capitals.
-      expect(variables).not.toMatch(/^(OUT|[a-z])/m)
-    }
-    await phone(200).transfer('119')
-    await expect.poll(() => phone(49).calls, { timeout: 10_000 }).toContain('119')
-  })
-
-  test('a call that was picked up has the number of the extension, also after a transfer', async () => {
-    void phone(100).dial('101')
-    await expect.poll(await phone(200).watch('101')).toBe('early')
-    expect(await phone(200).dial('**101')).toBe(200)
-    expect.soft(phone(200).connectedNumber).toBe('101')
-
-    await phone(200).transfer('118')
-    await expect.poll(() => phone(49).calls).toContain('118')
-    expect(phone(49).callerId).toBe('101')
-  })
-
-  test('of two people who pick up one call across a slow link, one gets it', async () => {
-    const call = phone(100).dial('102')
-    await until(() => phone(102).isRinging)
-    await expect.poll(await phone(200).watch('102')).toBe('early')
-    // The first pickup is still on its way when the second one begins.
-    await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
-    const first = phone(200).dial('**102')
-    await pass(80)
-    const second = phone(201).dial('**102')
-    await pass(200)
-    await a.run('kill -CONT $(cat /run/asterisk/asterisk.pid)')
-
-    expect([await first, await second].filter((status) => status === 200)).toHaveLength(1)
-    expect(await call).toBe(200)
-  })
-
-  describe('through the head office', () => {
-    /** Each server on the way judges by its own Asterisk, which can be later than the key's. */
-    async function ringsOnAll(number: string): Promise<void> {
-      await expect.poll(await phone(200).watch(number)).toBe('early')
-      for (const server of [a, c]) {
-        await expect.poll(() => server.device(`PJSIP/${number}`)).toBe('RINGING')
-      }
-    }
-
-    /**
-     * No server has this user, so each one passes the pickup on. The results tell on which trunks
-     * of the head office it came in and went out.
-     */
-    async function pickUpNobody(number: string): Promise<Record<'in' | 'out', () => string[]>> {
-      await c.run(`lampfield set PJSIP/${number} RINGING`)
-      await ringsOnAll(number)
-      const from = a.manager.events.length
-      expect(await phone(200).dial(`**${number}`)).toBeGreaterThan(400)
-      for (const server of [a, b, c]) {
-        await expect.poll(() => server.console('core show channels concise')).toBe('')
-      }
-
-      const trunksWith = (extension: string): string[] =>
-        a.manager.events
-          .slice(from)
-          .filter(({ Event, Exten }) => Event === 'Newchannel' && Exten === extension)
-          .map(({ Channel }) => Channel!.split('-')[0]!)
-      // Asterisk gives an outgoing channel the extension `s`.
-      return { in: () => trunksWith(`**${number}`), out: () => trunksWith('s') }
-    }
-
-    /** The trunks of the third server that lead nowhere are disabled until the test ends. */
-    async function disableDeadTrunks(): Promise<void> {
-      for (const Variable of ['OUTDISABLE_3', 'OUTDISABLE_4']) {
-        await c.manager.action('Setvar', { Variable, Value: 'on' })
-        onTestFinished(async () => {
-          await c.manager.action('Setvar', { Variable, Value: 'off' })
-        })
-      }
-    }
-
-    test('a branch picks up a call of another branch', async () => {
-      const call = phone(300).dial('301')
-      await ringsOnAll('301')
-      expect(await phone(200).dial('**301')).toBe(200)
+      expect(await phone(100).dial('**600')).toBe(603)
+      expect(await phone(110).dial('**600')).toBe(200)
       expect(await call).toBe(200)
     })
 
-    test('a pickup that finds no call tries each trunk once, and ends where it comes back', async () => {
-      await disableDeadTrunks()
-
-      const trunks = await pickUpNobody('555')
-
-      await expect.poll(trunks.in).toEqual(['PJSIP/sister', 'PJSIP/branch', 'IAX2/sister'])
-      await expect.poll(trunks.out).toEqual(['PJSIP/branch', 'PJSIP/sister', 'IAX2/sister'])
-    })
-
-    test('a pickup that finds no call also ends when a trunk of a branch does not answer', async () => {
-      const trunks = await pickUpNobody('556')
-
-      expect(trunks.in().slice(0, 2)).toEqual(['PJSIP/sister', 'PJSIP/branch'])
-      // The picker's two trunks have 5 s each, and the head office passes a number on once in 5 s.
-      const toBranch = trunks.out().filter((trunk) => trunk === 'PJSIP/branch')
-      expect(toBranch.length).toBeLessThanOrEqual(3)
-    })
-  })
-
-  test('the commands of check clear the lamp and the key that a deleted extension has left', async () => {
-    await b.console('database put DND 110 YES')
-    await b.console('devstate change Custom:DND110 BUSY')
-    const commands = async (): Promise<string | undefined> =>
-      /run there: (.*)/.exec(await b.run('lampfield check || true'))?.[1]
-    await expect.poll(commands).toBeDefined()
-
-    await b.run((await commands())!)
-    expect(await b.console('database show DND')).not.toContain('/DND/110')
-    await expect.poll(commands).toBeUndefined()
-  })
-
-  test('the voicemail key lights for a mailbox of any server, and opens it on its own server', async () => {
-    const lamps = [await phone(200).watch('*98102'), await phone(100).watch('*98102')]
-    await a.run(notifyMailbox(1, 0, ['102-default', '102-device']))
-    await expect.poll(() => lamps.map((lamp) => lamp())).toEqual(['confirmed', 'confirmed'])
-    await a.run(notifyMailbox(0, 1, ['102-default', '102-device']))
-    await expect.poll(() => lamps.map((lamp) => lamp())).toEqual(['terminated', 'terminated'])
-    expect([await phone(100).dial('*98102'), await phone(200).dial('*98102')]).toEqual([200, 404])
-  })
-
-  test('the setup says where pickup cannot work', async () => {
-    const setUpWith = async (change: string): Promise<string> => {
-      await a.run(
-        `cd /etc/asterisk; cp extensions_additional.conf /var/tmp/; sed -i '${change}' extensions_additional.conf`,
-      )
-      return a.run(
-        'lampfield asterisk setup; cat /var/tmp/extensions_additional.conf >/etc/asterisk/extensions_additional.conf',
-      )
-    }
-    expect(await setUpWith('/^OUT_[234]/d')).toContain(
-      'note: Pickup with ** reaches no other server',
-    )
-    // A pickup takes no route, so a dial prefix does not matter.
-    expect(await setUpWith('s/(3,${EXTEN})/(3,${EXTEN:1})/')).not.toContain('Pickup')
-    expect(await a.run('lampfield asterisk setup')).not.toContain('Pickup')
-  })
-
-  /** Runs the setup on the third server while `sed` has changed one of its files. */
-  async function setUpWithEdit(name: string, script: string): Promise<string> {
-    const file = `/etc/asterisk/${name}`
-    onTestFinished(async () => void (await c.run(`mv ${file}.old ${file}`)))
-    await c.run(`sed -i.old '${script}' ${file}; asterisk -rx "dialplan reload"`)
-    return c.run('lampfield asterisk setup')
-  }
-
-  test('the setup notes an IAX2 trunk that has from-internal only in its incoming section', async () => {
-    const script = 's/friend/peer/; s/^context/[sister-in]\\ntype=user\\n&/'
-
-    expect(await setUpWithEdit('iax.conf', script)).toMatch(
-      /note: Pickup .*\[sister-in\].* to the outgoing section/,
-    )
-  })
-
-  test('the setup notes a disabled feature code for pickup', async () => {
-    const script = '/^.app-pickup.$/,/Hangup/d'
-
-    expect(await setUpWithEdit('extensions_additional.conf', script)).toMatch(
-      /note: Pickup .*enable Directed Call Pickup/,
-    )
-  })
-
-  test('a login lights no lamp on the other server', async () => {
-    const [own, other, later] = [
-      await phone(201).watch('*45200*400'),
-      await phone(100).watch('*45200*400'),
-      await phone(100).watch('201'),
-    ]
-    await b.console('devstate change Custom:QUEUE200*400 INUSE')
-    await b.console('devstate change Custom:DND201 BUSY')
-    await expect.poll(() => [own(), later()]).toEqual(['confirmed', 'confirmed'])
-    await during(500, () => other() === 'terminated')
-  })
-
-  describe('a queue with an agent of the other server', () => {
-    const shows = (state: string): Promise<void> =>
-      until(
-        async () => /Ann .*/.exec(await a.console('queue show 400'))![0].includes(state),
-        20_000,
-      )
-    async function isRung(): Promise<void> {
-      void phone(100).dial('400')
-      await until(() => phone(200).isRinging, 20_000)
-      await hangUp()
-    }
-    async function followsPauses(): Promise<void> {
-      await phone(200).dial('*46')
-      await shows('In use')
-      void phone(100).dial('400')
-      // The queue rings all its agents at once.
-      await until(() => phone(110).isRinging)
-      await during(1000, () => !phone(200).isRinging)
-      await hangUp()
-      await phone(200).dial('*46')
-      await shows('Not in use')
-      await isRung()
-    }
-
-    beforeAll(async () => {
-      await a.write('/etc/asterisk/queues_post_custom.conf', example('freepbx.md', 'member =>'))
-      await a.console('queue reload all')
-    })
-
-    test('does not ring her while she pauses', followsPauses)
-
-    test('follows her after a new setup, and after "Apply Config"', async () => {
-      await a.run('lampfield asterisk setup')
-      await followsPauses()
-      await a.run('touch /etc/asterisk/queues.conf; asterisk -rx "core reload"')
-      await followsPauses()
-    })
-
-    test('rings her while either node is down', async () => {
-      for (const server of [a, b]) {
-        await server.run('systemctl stop')
-        await until(async () => (await a.device('PJSIP/200')) === 'INVALID')
-        await isRung()
-        await server.run('systemctl start')
-        await until(async () => (await a.device('PJSIP/200')) === 'NOT_INUSE')
+    test('the setup replaces no dialplan step but the hang-up after a failed Pickup()', async () => {
+      const replaced: string[] = []
+      for (const [number, steps] of await dialplanOf(a)) {
+        const before = dialplanBefore.get(number)!
+        for (const [priority, step] of steps) {
+          if (step === before.get(priority)) continue
+          const previous = before.get(priority - 1)?.split('(')[0]
+          replaced.push(`${number}: ${before.get(priority)} after ${previous}`)
+        }
       }
+
+      expect(replaced).toEqual([
+        '**101: Hangup() after Pickup',
+        '**110: Hangup() after Pickup',
+        '**120: Hangup() after Pickup',
+      ])
     })
 
-    test('is named by --undo', async () => {
-      expect(await a.run('lampfield asterisk setup --undo')).toMatch(
-        /In the queue 400, the member Ann .*hint:200@lampfield.* will be invalid/,
+    test('a pickup never reaches the carrier, although a call does', async () => {
+      void phone(100).dial('110')
+      await expect.poll(await phone(200).watch('110')).toBe('early')
+      expect(await phone(200).dial('**110')).toBe(200)
+      await hangUp()
+      // The other server declines, as when the ringing has just ended.
+      await a.run('lampfield set PJSIP/102 RINGING')
+      await expect.poll(await phone(200).watch('102')).toBe('early')
+      expect(await phone(200).dial('**102')).toBeGreaterThan(400)
+      expect(phone(49).calls).toEqual([])
+      void phone(200).dial('110')
+      await expect.poll(() => phone(49).calls).toEqual(['110'])
+    })
+
+    test('a pickup takes the next trunk when one is disabled', async () => {
+      await b.manager.action('Setvar', { Variable: 'OUTDISABLE_3', Value: 'on' })
+      void phone(100).dial('101')
+      await expect.poll(await phone(200).watch('101')).toBe('early')
+      const status = await phone(200).dial('**101')
+      await b.manager.action('Setvar', { Variable: 'OUTDISABLE_3', Value: 'off' })
+      expect(status).toBe(200)
+      expect(await b.console('core show channels concise')).toContain('IAX2/sister')
+    })
+
+    test('a call that was picked up can be transferred to an outside number', async () => {
+      void phone(100).dial('101')
+      await expect.poll(await phone(200).watch('101')).toBe('early')
+      expect(await phone(200).dial('**101')).toBe(200)
+
+      const channels = (await b.console('core show channels concise')).match(/^[^!\n]+/gm)!
+      expect(channels).toHaveLength(2)
+      for (const channel of channels) {
+        const [, variables] = /Variables:([^]*?)CDR Variables/.exec(
+          await b.console(`core show channel ${channel}`),
+        )!
+        // Asterisk and FreePBX write their variables in capitals.
+        expect(variables).not.toMatch(/^(OUT|[a-z])/m)
+      }
+      await phone(200).transfer('119')
+      await expect.poll(() => phone(49).calls, { timeout: 10_000 }).toContain('119')
+    })
+
+    test('a call that was picked up has the number of the extension, also after a transfer', async () => {
+      void phone(100).dial('101')
+      await expect.poll(await phone(200).watch('101')).toBe('early')
+      expect(await phone(200).dial('**101')).toBe(200)
+      expect.soft(phone(200).connectedNumber).toBe('101')
+
+      await phone(200).transfer('118')
+      await expect.poll(() => phone(49).calls).toContain('118')
+      expect(phone(49).callerId).toBe('101')
+    })
+
+    test('of two people who pick up one call across a slow link, one gets it', async () => {
+      const call = phone(100).dial('102')
+      await until(() => phone(102).isRinging)
+      await expect.poll(await phone(200).watch('102')).toBe('early')
+      // The first pickup is still on its way when the second one begins.
+      await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
+      const first = phone(200).dial('**102')
+      await pass(80)
+      const second = phone(201).dial('**102')
+      await pass(200)
+      await a.run('kill -CONT $(cat /run/asterisk/asterisk.pid)')
+
+      expect([await first, await second].filter((status) => status === 200)).toHaveLength(1)
+      expect(await call).toBe(200)
+    })
+
+    describe('through the head office', () => {
+      /** Each server on the way judges by its own Asterisk, which can be later than the key's. */
+      async function ringsOnAll(number: string): Promise<void> {
+        await expect.poll(await phone(200).watch(number)).toBe('early')
+        for (const server of [a, c]) {
+          await expect.poll(() => server.device(`PJSIP/${number}`)).toBe('RINGING')
+        }
+      }
+
+      /**
+       * No server has this user, so each one passes the pickup on. The results tell on which trunks
+       * of the head office it came in and went out.
+       */
+      async function pickUpNobody(number: string): Promise<Record<'in' | 'out', () => string[]>> {
+        await c.run(`lampfield set PJSIP/${number} RINGING`)
+        await ringsOnAll(number)
+        const from = a.manager.events.length
+        expect(await phone(200).dial(`**${number}`)).toBeGreaterThan(400)
+        for (const server of [a, b, c]) {
+          await expect.poll(() => server.console('core show channels concise')).toBe('')
+        }
+
+        const trunksWith = (extension: string): string[] =>
+          a.manager.events
+            .slice(from)
+            .filter(({ Event, Exten }) => Event === 'Newchannel' && Exten === extension)
+            .map(({ Channel }) => Channel!.split('-')[0]!)
+        // Asterisk gives an outgoing channel the extension `s`.
+        return { in: () => trunksWith(`**${number}`), out: () => trunksWith('s') }
+      }
+
+      /** The trunks of the third server that lead nowhere are disabled until the test ends. */
+      async function disableDeadTrunks(): Promise<void> {
+        for (const Variable of ['OUTDISABLE_3', 'OUTDISABLE_4']) {
+          await c.manager.action('Setvar', { Variable, Value: 'on' })
+          onTestFinished(async () => {
+            await c.manager.action('Setvar', { Variable, Value: 'off' })
+          })
+        }
+      }
+
+      test('a branch picks up a call of another branch', async () => {
+        const call = phone(300).dial('301')
+        await ringsOnAll('301')
+        expect(await phone(200).dial('**301')).toBe(200)
+        expect(await call).toBe(200)
+      })
+
+      test('a pickup that finds no call tries each trunk once, and ends where it comes back', async () => {
+        await disableDeadTrunks()
+
+        const trunks = await pickUpNobody('555')
+
+        await expect.poll(trunks.in).toEqual(['PJSIP/sister', 'PJSIP/branch', 'IAX2/sister'])
+        await expect.poll(trunks.out).toEqual(['PJSIP/branch', 'PJSIP/sister', 'IAX2/sister'])
+      })
+
+      test('a pickup that finds no call also ends when a trunk of a branch does not answer', async () => {
+        const trunks = await pickUpNobody('556')
+
+        expect(trunks.in().slice(0, 2)).toEqual(['PJSIP/sister', 'PJSIP/branch'])
+        // The picker's two trunks have 5 s each, and the head office passes a number on once in 5 s.
+        const toBranch = trunks.out().filter((trunk) => trunk === 'PJSIP/branch')
+        expect(toBranch.length).toBeLessThanOrEqual(3)
+      })
+    })
+
+    test('the commands of check clear the lamp and the key that a deleted extension has left', async () => {
+      await b.console('database put DND 110 YES')
+      await b.console('devstate change Custom:DND110 BUSY')
+      const commands = async (): Promise<string | undefined> =>
+        /run there: (.*)/.exec(await b.run('lampfield check || true'))?.[1]
+      await expect.poll(commands).toBeDefined()
+
+      await b.run((await commands())!)
+      expect(await b.console('database show DND')).not.toContain('/DND/110')
+      await expect.poll(commands).toBeUndefined()
+    })
+
+    test('the voicemail key lights on all servers, but opens only a local mailbox', async () => {
+      const lamps = [await phone(200).watch('*98102'), await phone(100).watch('*98102')]
+      await a.run(notifyMailbox(1, 0, ['102-default', '102-device']))
+      await expect.poll(() => lamps.map((lamp) => lamp())).toEqual(['confirmed', 'confirmed'])
+      await a.run(notifyMailbox(0, 1, ['102-default', '102-device']))
+      await expect.poll(() => lamps.map((lamp) => lamp())).toEqual(['terminated', 'terminated'])
+      expect([await phone(100).dial('*98102'), await phone(200).dial('*98102')]).toEqual([200, 404])
+    })
+
+    test('the setup notes that no trunk has the context from-internal', async () => {
+      const setUpWith = async (change: string): Promise<string> => {
+        await a.run(
+          `cd /etc/asterisk; cp extensions_additional.conf /var/tmp/; sed -i '${change}' extensions_additional.conf`,
+        )
+        return a.run(
+          'lampfield asterisk setup; cat /var/tmp/extensions_additional.conf >/etc/asterisk/extensions_additional.conf',
+        )
+      }
+      expect(await setUpWith('/^OUT_[234]/d')).toContain(
+        'note: Pickup with ** reaches no other server',
+      )
+      // A pickup takes no route, so a dial prefix does not matter.
+      expect(await setUpWith('s/(3,${EXTEN})/(3,${EXTEN:1})/')).not.toContain('Pickup')
+      expect(await a.run('lampfield asterisk setup')).not.toContain('Pickup')
+    })
+
+    /** Runs the setup on the third server while `sed` has changed one of its files. */
+    async function setUpWithEdit(name: string, script: string): Promise<string> {
+      const file = `/etc/asterisk/${name}`
+      onTestFinished(async () => void (await c.run(`mv ${file}.old ${file}`)))
+      await c.run(`sed -i.old '${script}' ${file}; asterisk -rx "dialplan reload"`)
+      return c.run('lampfield asterisk setup')
+    }
+
+    test('the setup notes an IAX2 trunk that has from-internal only in its incoming section', async () => {
+      const script = 's/friend/peer/; s/^context/[sister-in]\\ntype=user\\n&/'
+
+      expect(await setUpWithEdit('iax.conf', script)).toMatch(
+        /note: Pickup .*\[sister-in\].* to the outgoing section/,
       )
     })
-  })
-})
+
+    test('the setup notes a disabled feature code for pickup', async () => {
+      const script = '/^.app-pickup.$/,/Hangup/d'
+
+      expect(await setUpWithEdit('extensions_additional.conf', script)).toMatch(
+        /note: Pickup .*enable Directed Call Pickup/,
+      )
+    })
+
+    test('a queue login lights no lamp on the other server', async () => {
+      const [own, other, later] = [
+        await phone(201).watch('*45200*400'),
+        await phone(100).watch('*45200*400'),
+        await phone(100).watch('201'),
+      ]
+      await b.console('devstate change Custom:QUEUE200*400 INUSE')
+      await b.console('devstate change Custom:DND201 BUSY')
+      await expect.poll(() => [own(), later()]).toEqual(['confirmed', 'confirmed'])
+      await during(500, () => other() === 'terminated')
+    })
+
+    describe('a queue with an agent of the other server', () => {
+      const shows = (state: string): Promise<void> =>
+        until(
+          async () => /Ann .*/.exec(await a.console('queue show 400'))![0].includes(state),
+          20_000,
+        )
+      async function isRung(): Promise<void> {
+        void phone(100).dial('400')
+        await until(() => phone(200).isRinging, 20_000)
+        await hangUp()
+      }
+      async function followsPauses(): Promise<void> {
+        await phone(200).dial('*46')
+        await shows('In use')
+        void phone(100).dial('400')
+        // The queue rings all its agents at once.
+        await until(() => phone(110).isRinging)
+        await during(1000, () => !phone(200).isRinging)
+        await hangUp()
+        await phone(200).dial('*46')
+        await shows('Not in use')
+        await isRung()
+      }
+
+      beforeAll(async () => {
+        await a.write('/etc/asterisk/queues_post_custom.conf', example('freepbx.md', 'member =>'))
+        await a.console('queue reload all')
+      })
+
+      test('does not ring her while she pauses', followsPauses)
+
+      test('follows her after a new setup, and after "Apply Config"', async () => {
+        await a.run('lampfield asterisk setup')
+        await followsPauses()
+        await a.run('touch /etc/asterisk/queues.conf; asterisk -rx "core reload"')
+        await followsPauses()
+      })
+
+      test('rings her while either node is down', async () => {
+        for (const server of [a, b]) {
+          await server.run('systemctl stop')
+          await until(async () => (await a.device('PJSIP/200')) === 'INVALID')
+          await isRung()
+          await server.run('systemctl start')
+          await until(async () => (await a.device('PJSIP/200')) === 'NOT_INUSE')
+        }
+      })
+
+      test('--undo lists her as a member that becomes invalid', async () => {
+        expect(await a.run('lampfield asterisk setup --undo')).toMatch(
+          /In the queue 400, the member Ann .*hint:200@lampfield.* will be invalid/,
+        )
+      })
+    })
+  },
+)

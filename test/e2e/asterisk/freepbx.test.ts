@@ -101,7 +101,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await shows(a!, '201', 'InUse')
   })
 
-  test('numbers of a server keep their lamps and routes', async () => {
+  test('local numbers keep their hints and routes', async () => {
     const hint = async (number: string) =>
       (await a!.manager.action('ExtensionState', { Exten: number, Context: 'from-internal' }))[
         'Hint'
@@ -138,7 +138,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await shows(a!, '*2810', 'Idle')
   })
 
-  test('a queue leaves an agent of the other server alone who is busy, and rings her while her node is down', async () => {
+  test('a queue skips a busy remote agent, unless her node is down', async () => {
     await a!.write(
       '/etc/asterisk/queues_post_custom.conf',
       '[400](+)\nmember => Local/201@from-queue/n,0,Ann,hint:201@lampfield\n',
@@ -158,7 +158,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await shows(a!, '201', 'Idle')
   })
 
-  test('a voicemail lamp goes out on all servers when the message was heard on one', async () => {
+  test('the MWI lamp goes off on all servers when the message is heard on one', async () => {
     const lights = (state: string): Promise<void> =>
       until(async () => {
         const states = await Promise.all(
@@ -181,7 +181,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await lights('NOT_INUSE')
   })
 
-  test('one night switch for the whole company', async () => {
+  test('all servers route calls by a shared day/night switch', async () => {
     for (const server of [a!, b!]) {
       await server.run(
         "printf '[reducers]\\nlatest = Custom:DAYNIGHT10\\n' >>/etc/lampfield/lampfield.conf; systemctl restart lampfield",
@@ -207,13 +207,13 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await shows(a!, '*2810', 'InUse')
   })
 
-  test('the same number on two servers is named', async () => {
+  test('a duplicate extension on two servers is reported', async () => {
     expect(outputs[1]).toMatch(/note: PJSIP\/300 .*pbx1, pbx2/)
     await until(async () => (await a!.run('lampfield explain PJSIP/300')).includes('pbx1, pbx2'))
     expect(await a!.run('lampfield explain PJSIP/200')).not.toContain('pbx1, pbx2')
   })
 
-  test('a server behind the firewall of FreePBX is named, with what to do there', async () => {
+  test('a server behind the FreePBX firewall is reported with the remedy', async () => {
     const protect = (server: PbxServer, trusted?: string): void =>
       void execFileSync('nsenter', ['--net', '--target', server.pid, 'nft', firewall(trusted)])
     protect(a!)
@@ -227,7 +227,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     )
   })
 
-  test('the node follows a change of the SIP port, and so does the setup', async () => {
+  test('a change of the SIP port causes no problem', async () => {
     await applyConfig(b!, { ...paris, port: 5160 })
     await b!.killAsterisk()
     await b!.startAsterisk()
@@ -263,7 +263,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     }
   })
 
-  test('after the restore of a backup, which lacks the files of the setup, Asterisk reads all lines of the administrator', async () => {
+  test('the custom dialplan loads after a restore that lacks the generated files', async () => {
     const custom = '/etc/asterisk/extensions_custom.conf'
     await a!.run(
       `printf '[office]\\nexten => 1,1,Answer()\\n' >>${custom}; rm /etc/asterisk/*_lampfield.conf`,
@@ -274,7 +274,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await shows(a!, '200', 'Idle')
   })
 
-  test('--undo removes all of it', async () => {
+  test('--undo restores all files', async () => {
     await a!.run(
       "sed -i '/reducers/,$d' /etc/lampfield/lampfield.conf; echo >/etc/asterisk/queues_post_custom.conf -n",
     )

@@ -58,7 +58,7 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
     }
   })
 
-  test('the node whose Asterisk runs counts, also if the other one started later, and this is no alarm', async () => {
+  test('the node whose Asterisk runs is active, even if the standby started later', async () => {
     await takeOver(a)
     await a.console('devstate change Custom:phone INUSE')
     await shows('INUSE')
@@ -75,7 +75,7 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
     expect(await other.run('lampfield check')).not.toContain('alarm')
   })
 
-  test('the lamps of a crashed Asterisk go out although the standby has its address, and its node does not count', async () => {
+  test('the states of a crashed Asterisk are withdrawn after its address has moved', async () => {
     await a.console('devstate change Custom:phone INUSE')
     await shows('INUSE')
     await crash(a)
@@ -99,7 +99,7 @@ describe.runIf(canRun)('a standby pair with one entity ID and a floating address
   })
 })
 
-describe.runIf(canRun)('two servers with FreePBX and the same users', () => {
+describe.runIf(canRun)('an active pair with FreePBX', () => {
   const life = fileLifetime()
   /** The feature codes of FreePBX, and a number that follows them as its extensions do. */
   const features = `[from-internal-custom]
@@ -184,7 +184,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     }
   })
 
-  test('forwardings need a cluster key, and get a password that other users cannot read', async () => {
+  test('call forwarding is protected by a cluster key and a private password', async () => {
     await expect(a.run('lampfield asterisk setup --yes')).rejects.toMatchObject({
       stderr: expect.stringContaining('needs a cluster key'),
     })
@@ -210,7 +210,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     expect(await a.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('a server that release 0.4.1 has set up goes on working after the upgrade, before and after a new setup', async () => {
+  test('a server that 0.4.1 has set up works after the upgrade, with or without a new setup', async () => {
     const includes = (): Promise<string> =>
       b.run('grep -h _lampfield /etc/asterisk/*_custom.conf | cut -d" " -f1 | uniq')
     const follows = async (): Promise<void> => {
@@ -243,7 +243,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     expect(await b.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('do not disturb that is set on one server is cleared on the other, also on the keys of a second phone', async () => {
+  test('DND that is set on one server can be cleared on the other', async () => {
     await leadsTo(104)
     await phone(a, 104).dial('*78')
     await leadsTo(486)
@@ -255,7 +255,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     }
   })
 
-  test('the user panel sets the lamp of a forwarding before its key', async () => {
+  test('call forwarding replicates when the user panel sets the lamp before the key', async () => {
     for (const [lamp, command, result] of [
       ['BUSY', 'put CF 104 101', 101],
       ['NOT_INUSE', 'del CF 104', 104],
@@ -267,13 +267,13 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     }
   })
 
-  test('the lamp of a deleted extension goes out, and check takes the users of a pair for no mistake', async () => {
+  test('the stale lamp of a deleted extension is corrected without a note from check', async () => {
     await a.console('devstate change Custom:DND103 BUSY')
     await lamps('Custom:DND103', 'UNAVAILABLE')
     await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
   })
 
-  test('a forwarding is set on one server and cleared on the other, with a reboot of either in between', async () => {
+  test('call forwarding replicates across a reboot of either server', async () => {
     await phone(a, 104).dial('*72101')
     await leadsTo(101)
     await switchOff(b)
@@ -290,7 +290,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     expect(await a.run('lampfield explain CF/104')).toContain('pbx2 set it last')
   })
 
-  test('** answers a call that rings for the same user on the other server, and does not go round', async () => {
+  test('** picks up for an extension that both servers have, without a loop', async () => {
     const dialled = phone(a, 100).dial('101')
     await lamps('PJSIP/101', 'RINGING')
     expect([await phone(b, 102).dial('**101'), await dialled]).toEqual([200, 200])
@@ -314,14 +314,14 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await hangUpAll([a, b], phones.get(a)!)
   })
 
-  test('check offers no command against the states of a user who is registered only at the other server', async () => {
+  test('check accepts a user who is registered only at the other server', async () => {
     await b.run('lampfield set PJSIP/107 NOT_INUSE; lampfield mwi set 107@default 0')
     await a.run('lampfield set Custom:DEVDND107 BUSY; lampfield mwi set 107@default 1')
     await lamps('PJSIP/107', 'NOT_INUSE')
     expect(await a.run('lampfield check || true')).not.toContain('run there')
   })
 
-  test('an idle node with 40 users causes no warning in Asterisk, and few lines in its logs', async () => {
+  test('an idle node with 40 users adds few lines to the logs of Asterisk', async () => {
     for (let user = 400; user < 440; user++) {
       await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
     }
@@ -378,7 +378,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await leadsTo(104)
   })
 
-  test('a text with the signs of the dialplan is not given to Asterisk', async () => {
+  test('a value with dialplan syntax is not sent to Asterisk', async () => {
     await a.run(
       "lampfield db put DND 101 'x\")}${SHELL(touch /tmp/ran)}'; lampfield db put DND 102 YES",
     )

@@ -88,7 +88,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     },
   )
 
-  test('a night mode that a phone sets while the node of its server is down counts for all', async () => {
+  test('night mode that is set while the node is down replicates when it starts', async () => {
     await a.run('lampfield set Custom:night BUSY')
     await show('Custom:night', 'BUSY')
     await arrived()
@@ -112,7 +112,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     expect(changes()).toEqual(['NOT_INUSE'])
   })
 
-  test('invariant 11: a server that polls an empty spool does not put out the lamp of a message on another one', async () => {
+  test('invariant 11: polling an empty spool does not clear the MWI lamp of another server', async () => {
     // Asterisk 16 reports nothing at a poll, so there a voicemail server says what later versions
     // do.
     const is16 = (await b.console('core show version')).startsWith('Asterisk 16')
@@ -133,7 +133,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     await show('MWI:100@default', 'NOT_INUSE')
   })
 
-  test('a message that is heard on shared storage puts the lamp out', async () => {
+  test('hearing a message on shared storage clears the MWI lamp', async () => {
     await b.run(
       `sed -i 's/^mailbox_storage = separate/mailbox_storage = shared/' /etc/lampfield/lampfield.conf; systemctl restart lampfield`,
     )
@@ -148,7 +148,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     await show('MWI:100@default', 'NOT_INUSE')
   })
 
-  test('a node whose disk is full starts, and no lamp sticks', async () => {
+  test('a full disk leaves no BLF lamp stuck', async () => {
     const data = '/var/lib/lampfield'
     await b.run(
       `systemctl stop lampfield; cp -a ${data} /tmp/data; mount -t tmpfs -o size=4m tmpfs ${data}; cp -a /tmp/data/. ${data}`,

@@ -190,7 +190,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     })
   })
 
-  test('names a transport that would take the port of chan_sip at the next start', async ({
+  test('reports a transport that would take the port of chan_sip at the next start', async ({
     skip,
   }) => {
     skip(!hasChanSip, 'Asterisk has had no chan_sip since version 21')
@@ -201,7 +201,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     )
   })
 
-  test('changes nothing while pjsip.conf would not bring back what runs', async () => {
+  test('changes nothing if pjsip.conf would not reproduce the running configuration', async () => {
     await begin({})
     await write({ 'pjsip.conf': `${udp}${phones}[101]\ntype=endpoint\n` })
     await refuses(
@@ -219,7 +219,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     expect(await filesNow()).toBe(files)
   })
 
-  test('finds a wrong line also where the console shortens the names of the endpoint and of the log', async () => {
+  test('finds an invalid option although the console truncates endpoint and log names', async () => {
     const endpoint = `${udp}[trunk-to-the-branch-office-in-frankfurt-am-main.sip.example.com]\ntype=endpoint\n`
     await begin({
       'pjsip.conf': endpoint,
@@ -231,7 +231,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     )
   })
 
-  test('names the lines that need a restart of Asterisk, and works with them', async () => {
+  test('prints working remedies for settings that need a restart of Asterisk', async () => {
     const anonymous = `${udp}[global]\ntype=global\nendpoint_identifier_order=username,anonymous,ip\n[anonymous]\ntype=endpoint\n`
     const files = {
       ...realtime(),
@@ -254,7 +254,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     await statesFlow()
   })
 
-  test('shows its plan, asks, and says when it must run again', async () => {
+  test('asks for confirmation only on its first run', async () => {
     await begin({
       'pjsip.conf': transport('udp', '10.77.0.1') + phones,
       'voicemail.conf': '[general]\npollmailboxes=yes\n',
@@ -346,7 +346,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     )
   })
 
-  test('the status names an access list that was added later', async () => {
+  test('is requested by asterisk status after an ACL was added', async () => {
     await begin({})
     await server.run('lampfield asterisk setup --yes')
     await server.run(
@@ -358,7 +358,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     )
   })
 
-  test('mends a second reading of its file, and a node that has taken the port of Asterisk', async () => {
+  test('repairs an Asterisk that a duplicate include and a port conflict have broken', async () => {
     await begin({})
     await server.run('lampfield asterisk setup --yes')
     await write({
@@ -371,7 +371,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     await statesFlow()
   })
 
-  test('writes no file of root that the user asterisk links to or includes, and follows the links of root', async () => {
+  test('does not write a file of root through a link or include of the user asterisk', async () => {
     await begin({})
     const asAsterisk = (command: string): Promise<string> =>
       server.run(
@@ -400,7 +400,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     )
   })
 
-  test('names the line for a pjsip.conf that it cannot change, leaves one alone that has it, and hides a password', async (t) => {
+  test('works with a read-only pjsip.conf once that has the include', async (t) => {
     await begin({
       '../lampfield/lampfield.conf': '[asterisk]\nusername = node\npassword = secret\n',
     })
@@ -423,7 +423,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     await statesFlow()
   })
 
-  test('restores every byte after Ctrl-C, and after a refusal that only Asterisk can explain', async () => {
+  test('rolls back completely after Ctrl-C or a refusal by Asterisk', async () => {
     await begin({
       'sorcery.conf': '[acl]\nacl=config,firewall.conf,criteria=type=acl\n',
       'firewall.conf': '[strict]\ntype=acl\ndeny=127.0.0.64/26\n',

@@ -81,7 +81,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
     expect(await second.dial('104')).toBe(480)
   })
 
-  test('the commands of the page', async () => {
+  test('the commands in the manual work', async () => {
     const output = await a.run(`set -e\n${example('values.md', 'db put desk')}`)
     expect(output).toMatch(/^5001\n.*\ndesk\/104 +5001\ndesk\/104 is 5001\. pbx1 set it last/)
     expect(output).toMatch(/deleted 1 value$/)
@@ -98,7 +98,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
     )
   })
 
-  test('the lamp of a script that has died goes out, also if its node is killed meanwhile', async () => {
+  test('the state of a dead script expires, even across a crash of its node', async () => {
     const show = (state: string): Promise<void> =>
       until(
         async () =>

@@ -1,6 +1,6 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { cli, startNode, type CliResult, type StartedNode } from '../../support/cli.ts'
 import { freePort, makeDirectory } from '../../support/machine.ts'
@@ -57,74 +57,76 @@ printf '%s.so  Module  0  Running  core\\n' ${modules}
   return { at, setup, files }
 }
 
-test('asterisk setup connects Asterisk with its node, can run again, and --undo restores all files', async () => {
-  const sipPort = await freePort()
-  const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
-  asterisk.own.set('PJSIP/100', 'INUSE')
-  await asterisk.start()
-  onTestFinished(() => asterisk.kill())
-  // As an old editor on Windows saved it.
-  const { at, setup, files } = makeSite('; Büro\r\n[local]\r\ntype=transport\r\n', asterisk.port)
-  writeFileSync(
-    at('etc/lampfield.conf'),
-    `; Our PBX\n[asterisk]\nsip_listen = 127.0.0.1:${sipPort}\n\n[hints]\n`,
-  )
-  const before = files()
+describe('asterisk setup with a scripted console', () => {
+  test('is idempotent, and --undo restores all files', async () => {
+    const sipPort = await freePort()
+    const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
+    asterisk.own.set('PJSIP/100', 'INUSE')
+    await asterisk.start()
+    onTestFinished(() => asterisk.kill())
+    // As an old editor on Windows saved it.
+    const { at, setup, files } = makeSite('; Büro\r\n[local]\r\ntype=transport\r\n', asterisk.port)
+    writeFileSync(
+      at('etc/lampfield.conf'),
+      `; Our PBX\n[asterisk]\nsip_listen = 127.0.0.1:${sipPort}\n\n[hints]\n`,
+    )
+    const before = files()
 
-  let node: StartedNode | undefined
-  onTestFinished(async () => void (await node?.stop()))
-  /** Runs the setup, and does with the node what systemd is asked for. */
-  const setUp = async (...flags: readonly string[]): Promise<CliResult> => {
-    const result = setup(flags)
-    for (const verb of flags.includes('--undo') ? ['stop', 'start'] : ['restart']) {
-      await until(() => readFileSync(at('asked'), 'utf8') === `${verb}\n`)
-      if (verb !== 'start') await node?.stop()
-      if (verb !== 'stop') {
-        node = await startNode(at('data'), ['--config', at('etc/lampfield.conf')])
+    let node: StartedNode | undefined
+    onTestFinished(async () => void (await node?.stop()))
+    /** Runs the setup, and does with the node what systemd is asked for. */
+    const setUp = async (...flags: readonly string[]): Promise<CliResult> => {
+      const result = setup(flags)
+      for (const verb of flags.includes('--undo') ? ['stop', 'start'] : ['restart']) {
+        await until(() => readFileSync(at('asked'), 'utf8') === `${verb}\n`)
+        if (verb !== 'start') await node?.stop()
+        if (verb !== 'stop') {
+          node = await startNode(at('data'), ['--config', at('etc/lampfield.conf')])
+        }
+        writeFileSync(at('asked'), '')
       }
-      writeFileSync(at('asked'), '')
+      return result
     }
-    return result
-  }
 
-  expect(await setUp('--yes')).toMatchObject({
-    code: 0,
-    out: expect.stringContaining('Asterisk is connected.'),
-  })
-  await until(
-    async () => (await cli(['get', 'PJSIP/100', '--data-dir', at('data')])).out === 'INUSE\n',
-  )
-  const after = files()
-  expect(after['pjsip.conf']).toBe(`${before['pjsip.conf']}#tryinclude pjsip_lampfield.conf\n`)
-  expect(await setUp()).toMatchObject({ code: 0 })
-  expect(files()).toEqual(after)
-
-  expect(await setUp('--undo')).toMatchObject({ code: 0 })
-  expect(files()).toEqual(before)
-})
-
-test('asterisk setup changes nothing without a yes', async () => {
-  const { setup, files } = makeSite('[local]\ntype=transport\n')
-  const before = files()
-  for (const answer of ['n\n', '']) {
-    expect(await setup([], answer)).toMatchObject({
-      code: 1,
-      out: expect.stringMatching(/pjsip\.conf: add "#tryinclude[^]*\[y\/n\] Nothing was changed/),
+    expect(await setUp('--yes')).toMatchObject({
+      code: 0,
+      out: expect.stringContaining('Asterisk is connected.'),
     })
+    await until(
+      async () => (await cli(['get', 'PJSIP/100', '--data-dir', at('data')])).out === 'INUSE\n',
+    )
+    const after = files()
+    expect(after['pjsip.conf']).toBe(`${before['pjsip.conf']}#tryinclude pjsip_lampfield.conf\n`)
+    expect(await setUp()).toMatchObject({ code: 0 })
+    expect(files()).toEqual(after)
+
+    expect(await setUp('--undo')).toMatchObject({ code: 0 })
     expect(files()).toEqual(before)
-  }
-})
+  })
 
-test('FreePBX writes pjsip.conf itself, so the line goes into pjsip_custom.conf', async () => {
-  const { setup } = makeSite('#include pjsip_custom.conf\n[local]\ntype=transport\n')
-  expect((await setup([], 'n\n')).out).toContain('pjsip_custom.conf: add "#tryinclude')
-})
+  test('changes nothing without confirmation', async () => {
+    const { setup, files } = makeSite('[local]\ntype=transport\n')
+    const before = files()
+    for (const answer of ['n\n', '']) {
+      expect(await setup([], answer)).toMatchObject({
+        code: 1,
+        out: expect.stringMatching(/pjsip\.conf: add "#tryinclude[^]*\[y\/n\] Nothing was changed/),
+      })
+      expect(files()).toEqual(before)
+    }
+  })
 
-test('an Asterisk without UDP is set right in the web page of FreePBX', async () => {
-  const { at, setup } = makeSite('#include pjsip_custom.conf\n', 5060, 'tcp')
-  writeFileSync(at('etc/extensions.conf'), '#include extensions_additional.conf\n')
-  expect(await setup(['--yes'])).toMatchObject({
-    code: 1,
-    err: expect.stringContaining('Settings > Asterisk SIP Settings'),
+  test('adds its include to pjsip_custom.conf on FreePBX', async () => {
+    const { setup } = makeSite('#include pjsip_custom.conf\n[local]\ntype=transport\n')
+    expect((await setup([], 'n\n')).out).toContain('pjsip_custom.conf: add "#tryinclude')
+  })
+
+  test('points to the FreePBX GUI if there is no UDP transport', async () => {
+    const { at, setup } = makeSite('#include pjsip_custom.conf\n', 5060, 'tcp')
+    writeFileSync(at('etc/extensions.conf'), '#include extensions_additional.conf\n')
+    expect(await setup(['--yes'])).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('Settings > Asterisk SIP Settings'),
+    })
   })
 })

@@ -110,6 +110,11 @@ export class VirtualSite {
     this.server.kill(options)
   }
 
+  /** Delivers a datagram to the SIP port of the node. */
+  receive(text: string, from: Address): void {
+    this.#bound.get(ports.node)?.(Buffer.from(text), from)
+  }
+
   #watchWrites(node: Node): void {
     for (const method of ['set', 'unset', 'standBy', 'useEntity'] as const) {
       const write: (...args: any[]) => any = node[method].bind(node)

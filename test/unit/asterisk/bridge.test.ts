@@ -1,363 +1,350 @@
-import { createSocket } from 'node:dgram'
 import { rmSync } from 'node:fs'
-import { expect, test } from 'vitest'
-import { formatSip } from '../../../src/asterisk/sip/message.ts'
+import { describe, expect, test } from 'vitest'
 import { during, pass, until } from '../../support/wait.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { startServers } from '../../support/bridge/site.ts'
 
-test.concurrent('a state of one Asterisk is in the hints of the others, every value in order', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  const states = ['NOT_INUSE', 'RINGING', 'INUSE', 'ONHOLD'] as const
-  for (const state of states) a.asterisk.set('Custom:presence', state)
-  await until(() => b.asterisk.device('Custom:presence') === 'ONHOLD')
-  expect(b.asterisk.heard).toEqual(states.map((state) => `Custom:presence ${state}`))
-  b.asterisk.set('Custom:presence', 'RINGING')
-  await until(() => a.asterisk.device('Custom:presence') === 'RINGINUSE')
-})
-
-test.concurrent('each report of a mailbox reaches the others, under its own name and in order', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  for (const [fresh, old] of [
-    [2, 0],
-    [1, 1],
-    [0, 2],
-    [0, 0],
-  ] as const) {
-    a.asterisk.setMailbox('bunny-rabbit', fresh, old)
-  }
-  await until(() => b.asterisk.heard.length === 4)
-  expect(b.asterisk.heard).toEqual([
-    'bunny-rabbit 2/0',
-    'bunny-rabbit 1/1',
-    'bunny-rabbit 0/2',
-    'bunny-rabbit 0/0',
-  ])
-})
-
-test.concurrent('events that Asterisk does not keep, and lamps that it makes from mailboxes, are not exchanged', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  a.asterisk.pass('Local/100@default', 'INUSE')
-  a.asterisk.set('MWI:100@default', 'INUSE')
-  a.asterisk.set('PJSIP/100', 'INUSE')
-  await until(() => b.asterisk.device('PJSIP/100') === 'INUSE')
-  expect(b.asterisk.heard).toEqual(['PJSIP/100 INUSE'])
-})
-
-test.concurrent('when an Asterisk dies, its lamps go off on the others within 5 s, and are right again when it is back', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  a.asterisk.set('Custom:a', 'INUSE')
-  b.asterisk.set('Custom:b', 'BUSY')
-  await until(
-    () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY',
-  )
-  const asked = a.asterisk.refreshes['asterisk-devicestate']
-  a.asterisk.kill()
-  await until(() => b.asterisk.device('Custom:a') === 'UNKNOWN', 5000)
-  expect(a.bridge.status()).toMatchObject({ connected: false, devices: 0 })
-  await a.asterisk.start(1000)
-  await until(
-    () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY',
-  )
-  expect(a.bridge.status()).toMatchObject({ connected: true, problems: [] })
-  // An Asterisk that starts reports all its devices without being asked.
-  expect(a.asterisk.refreshes['asterisk-devicestate']).toBe(asked)
-})
-
-test.concurrent('an Asterisk whose SIP port was changed shares its lamps as before', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  a.asterisk.kill()
-  const moved = new ScriptedAsterisk(a.asterisk.eid, a.settings.sipListen.port)
-  t.onTestFinished(() => moved.kill())
-  await moved.start()
-  moved.set('Custom:a', 'INUSE')
-  b.asterisk.set('Custom:b', 'BUSY')
-  await until(
-    () => b.asterisk.device('Custom:a') === 'INUSE' && moved.device('Custom:b') === 'BUSY',
-  )
-  expect(a.bridge.status()).toMatchObject({
-    asterisk: `127.0.0.1:${moved.port}`,
-    connected: true,
-    problems: [],
+describe.concurrent('the bridge', () => {
+  test('delivers every device state to the other Asterisks in order', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    const states = ['NOT_INUSE', 'RINGING', 'INUSE', 'ONHOLD'] as const
+    for (const state of states) a.asterisk.set('Custom:presence', state)
+    await until(() => b.asterisk.device('Custom:presence') === 'ONHOLD')
+    expect(b.asterisk.heard).toEqual(states.map((state) => `Custom:presence ${state}`))
+    b.asterisk.set('Custom:presence', 'RINGING')
+    await until(() => a.asterisk.device('Custom:presence') === 'RINGINUSE')
   })
-})
 
-test.concurrent('a node that returns within 5 s switches off no lamp, neither on other servers nor on its own', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  a.asterisk.set('Custom:a', 'INUSE')
-  b.asterisk.set('Custom:b', 'INUSE')
-  await until(
-    () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE',
-  )
-  const areOn = (): boolean =>
-    b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE'
-  const before = { ...a.asterisk.refreshes }
-  const restart = (async () => {
-    await a.stopNode({ returns: true })
-    await pass(1000)
-    await a.startNode()
-  })()
-  await during(7000, areOn)
-  await restart
-  expect(a.asterisk.refreshes).toEqual({
-    'asterisk-devicestate': before['asterisk-devicestate'] + 1,
-    'asterisk-mwi': before['asterisk-mwi'] + 1,
-  })
-})
-
-test.concurrent('a node that stops for good leaves no lamp of others on', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  b.asterisk.set('Custom:b', 'INUSE')
-  await until(() => a.asterisk.device('Custom:b') === 'INUSE')
-  await a.stopNode()
-  expect(a.asterisk.device('Custom:b')).toBe('UNKNOWN')
-  expect(b.asterisk.device('Custom:b')).toBe('INUSE')
-})
-
-test.concurrent('after a crash of the node, the lamps of a server that died meanwhile go off', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  b.asterisk.set('Custom:b', 'INUSE')
-  await until(() => a.asterisk.device('Custom:b') === 'INUSE')
-  await a.stopNode({ returns: true })
-  await b.stopNode()
-  await a.startNode()
-  expect(a.asterisk.device('Custom:b')).toBe('INUSE')
-  await until(() => a.asterisk.device('Custom:b') === 'UNKNOWN')
-})
-
-test.concurrent('in observe mode, Asterisk is told nothing', async (t) => {
-  const [a, b] = await startServers(t, 2, { mode: 'observe' })
-  a.asterisk.set('Custom:a', 'INUSE')
-  a.asterisk.setMailbox('100@default', 1)
-  await until(
-    () =>
-      b.node.get('device_state', 'Custom:a') === 'INUSE' &&
-      b.node.get('mwi', '100@default') !== undefined,
-  )
-  await pass(500)
-  expect(b.asterisk.heard).toEqual([])
-})
-
-test.concurrent('filters choose what is taken from Asterisk and what it is told', async (t) => {
-  const [a, b] = await startServers(t, 2, {
-    devicesIn: /^custom:/i,
-    devicesOut: /b$/,
-    mailboxesIn: /@default$/,
-  })
-  for (const device of ['PJSIP/b', 'Custom:a', 'Custom:b']) a.asterisk.set(device, 'INUSE')
-  for (const mailbox of ['1@other', '1@default']) a.asterisk.setMailbox(mailbox, 1)
-  await until(() => b.asterisk.isWaiting('1@default') && b.asterisk.device('Custom:b') === 'INUSE')
-  expect(b.node.list('device_state').map(({ key }) => key)).toEqual(['Custom:a', 'Custom:b'])
-  expect(b.asterisk.heard).toHaveLength(2)
-})
-
-test.concurrent('the node takes the entity ID of its Asterisk; another one that the user chose is reported', async (t) => {
-  const [a] = await startServers(t, 1)
-  a.asterisk.set('Custom:a', 'INUSE')
-  await until(() => a.node.get('device_state', 'Custom:a') === 'INUSE')
-  expect(a.node.entity).toBe(a.asterisk.eid)
-  await a.stopNode()
-  await a.startNode({ entityId: '02:00:00:00:00:09', entityFixed: true })
-  await until(() => a.bridge.status().problems.length > 0)
-  const [problem] = a.bridge.status().problems
-  expect(problem).toContain(
-    'Asterisk has the entity ID 02:00:00:00:00:01 and this node has 02:00:00:00:00:09',
-  )
-  expect(a.warnings).toContain(`asterisk: ${problem}`)
-  expect(a.node.get('device_state', 'Custom:a')).toBeUndefined()
-})
-
-test.concurrent('an Asterisk that does not answer is reported within 10 s, with the remedy', async (t) => {
-  const [a] = await startServers(t, 1)
-  a.asterisk.kill()
-  await until(() => a.warnings.length > 0)
-  expect(a.warnings[0]).toMatch(
-    `Asterisk does not answer at 127.0.0.1:${a.asterisk.port}. To check its configuration, run "lampfield asterisk setup"`,
-  )
-  expect(a.bridge.status()).toMatchObject({
-    connected: false,
-    problems: [expect.stringContaining('does not answer')],
-  })
-  expect(a.bridge.counts()).toMatchObject({ asterisk_problems: 1 })
-})
-
-test.concurrent('an Asterisk without the configuration is reported, and works as soon as it is loaded', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  b.asterisk.set('Custom:b', 'INUSE')
-  a.asterisk.kill()
-  a.asterisk.own.set('Custom:a', 'INUSE')
-  a.asterisk.status = 401
-  await a.asterisk.start()
-  await until(() => a.bridge.status().problems.length > 0)
-  expect(a.bridge.status().problems).toEqual([
-    expect.stringMatching(
-      /refuses this node \(401 .*\)\. To check .* run "lampfield asterisk setup"/,
-    ),
-  ])
-  a.asterisk.status = undefined
-  a.asterisk.reload()
-  await until(
-    () => a.asterisk.device('Custom:b') === 'INUSE' && b.asterisk.device('Custom:a') === 'INUSE',
-  )
-  await until(() => a.bridge.status().problems.length === 0)
-})
-
-test.concurrent('the first server of a cluster sees at once that its Asterisk refuses it, also after a quick restart of Asterisk', async (t) => {
-  const [a] = await startServers(t, 1)
-  a.asterisk.setMailbox('100@default', 1)
-  const isRefused = (): boolean =>
-    a.bridge.status().problems.some((problem) => problem.includes('refuses this node (403'))
-  const restart = async (
-    status: number | undefined,
-    publishes = status === undefined,
-  ): Promise<void> => {
-    a.asterisk.kill()
-    a.asterisk.status = status
-    await a.asterisk.start()
-    if (publishes) a.asterisk.reload()
-  }
-  for (const publishes of [true, false]) {
-    await restart(403, publishes)
-    await until(isRefused)
-    await during(6000, isRefused)
-    expect(a.bridge.status().problems[0]).toContain('run "lampfield asterisk setup"')
-    await restart(undefined)
-    await until(() => a.bridge.status().problems.length === 0)
-  }
-})
-
-test.concurrent('a device of one call leaves nothing behind: Asterisk reports it as UNKNOWN or as idle in the end', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  for (const [device, last] of [
-    ['AudioSocket/127.0.0.1:9092-40325ec2-5efd-4bd3-805f-53576e581d13', 'UNKNOWN'],
-    ['MulticastRTP/0x7f2c1c0083f8', 'NOT_INUSE'],
-  ] as const) {
-    a.asterisk.set(device, 'INUSE')
-    await until(() => b.asterisk.device(device) === 'INUSE')
-    a.asterisk.set(device, last)
-    await until(() => b.asterisk.device(device) === 'UNKNOWN')
-  }
-  await until(() => b.bridge.status().devicesTold === 0)
-  expect([...a.node.entries('device_state'), ...b.node.entries('device_state')]).toEqual([])
-  expect(a.bridge.status().devices).toBe(0)
-})
-
-test.concurrent('requests from other hosts are refused', async (t) => {
-  const [a] = await startServers(t, 1)
-  const headers = ['via', 'from', 'to', 'call-id', 'cseq'].map((name) => [name, 'x'] as const)
-  const publish = (host: string): void => {
-    const body = {
-      type: 'devicestate',
-      device: `Custom:${host}`,
-      state: 'INUSE',
-      cachable: 1,
-      eid: a.asterisk.eid,
+  test('delivers every message count to the other Asterisks in order', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    for (const [fresh, old] of [
+      [2, 0],
+      [1, 1],
+      [0, 2],
+      [0, 0],
+    ] as const) {
+      a.asterisk.setMailbox('bunny-rabbit', fresh, old)
     }
-    const text = formatSip(
-      'PUBLISH sip:lampfield@127.0.0.1 SIP/2.0',
-      [...headers, ['event', 'asterisk-devicestate']],
-      JSON.stringify(body),
+    await until(() => b.asterisk.heard.length === 4)
+    expect(b.asterisk.heard).toEqual([
+      'bunny-rabbit 2/0',
+      'bunny-rabbit 1/1',
+      'bunny-rabbit 0/2',
+      'bunny-rabbit 0/0',
+    ])
+  })
+
+  test('does not share transient states or MWI devices', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    a.asterisk.pass('Local/100@default', 'INUSE')
+    a.asterisk.set('MWI:100@default', 'INUSE')
+    a.asterisk.set('PJSIP/100', 'INUSE')
+    await until(() => b.asterisk.device('PJSIP/100') === 'INUSE')
+    expect(b.asterisk.heard).toEqual(['PJSIP/100 INUSE'])
+  })
+
+  test('shares DAHDI phones although their states are not cachable', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    a.asterisk.pass('DAHDI/1', 'INUSE')
+    await until(() => b.asterisk.device('DAHDI/1') === 'INUSE')
+    a.asterisk.pass('DAHDI/1', 'NOT_INUSE')
+    await until(() => b.asterisk.device('DAHDI/1') === 'NOT_INUSE')
+  })
+
+  test('withdraws a per-call device when its call ends', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    for (const [device, last] of [
+      ['AudioSocket/127.0.0.1:9092-40325ec2-5efd-4bd3-805f-53576e581d13', 'UNKNOWN'],
+      ['MulticastRTP/0x7f2c1c0083f8', 'NOT_INUSE'],
+    ] as const) {
+      a.asterisk.set(device, 'INUSE')
+      await until(() => b.asterisk.device(device) === 'INUSE')
+      a.asterisk.set(device, last)
+      await until(() => b.asterisk.device(device) === 'UNKNOWN')
+    }
+    await until(() => b.bridge.status().devicesTold === 0)
+    expect([...a.node.entries('device_state'), ...b.node.entries('device_state')]).toEqual([])
+    expect(a.bridge.status().devices).toBe(0)
+  })
+
+  test('delivers the last state of each device after a burst of 5,000 changes', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    const last = new Map<string, string>()
+    for (let change = 0; change < 5000; change++) {
+      const device = `Custom:storm-${change % 100}`
+      const state = change % 2 === 0 ? 'INUSE' : 'RINGING'
+      void a.node.set('device_state', device, change > 4900 ? 'BUSY' : state)
+      last.set(device, change > 4900 ? 'BUSY' : state)
+    }
+    await until(() => [...last].every(([device, state]) => b.asterisk.device(device) === state))
+  })
+
+  test('acknowledges an overlong device name, so that Asterisk continues', async (t) => {
+    const [a] = await startServers(t, 1)
+    a.asterisk.set('x'.repeat(2000), 'INUSE')
+    a.asterisk.set('Custom:next', 'INUSE')
+    await until(() => a.node.get('device_state', 'Custom:next') === 'INUSE')
+  })
+
+  test('sends nothing to Asterisk in observe mode', async (t) => {
+    const [a, b] = await startServers(t, 2, { mode: 'observe' })
+    a.asterisk.set('Custom:a', 'INUSE')
+    a.asterisk.setMailbox('100@default', 1)
+    await until(
+      () =>
+        b.node.get('device_state', 'Custom:a') === 'INUSE' &&
+        b.node.get('mwi', '100@default') !== undefined,
     )
-    const socket = createSocket('udp4').bind(0, host)
-    socket.send(text, a.settings.sipListen.port, '127.0.0.1', () => socket.close())
-  }
-  publish('127.0.0.9')
-  await until(() => a.bridge.counts()['asterisk_refused'] === 1)
-  // The same request of this host is right.
-  publish('127.0.0.1')
-  await until(() => a.node.get('device_state', 'Custom:127.0.0.1') === 'INUSE')
-  expect(a.node.get('device_state', 'Custom:127.0.0.9')).toBeUndefined()
-})
+    await pass(500)
+    expect(b.asterisk.heard).toEqual([])
+  })
 
-test.concurrent('analogue phones are shared, although Asterisk says that their states need not be kept', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  a.asterisk.pass('DAHDI/1', 'INUSE')
-  await until(() => b.asterisk.device('DAHDI/1') === 'INUSE')
-  a.asterisk.pass('DAHDI/1', 'NOT_INUSE')
-  await until(() => b.asterisk.device('DAHDI/1') === 'NOT_INUSE')
-})
-
-test.concurrent('after 5,000 changes at once, each device shows its last state', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  const last = new Map<string, string>()
-  for (let change = 0; change < 5000; change++) {
-    const device = `Custom:storm-${change % 100}`
-    const state = change % 2 === 0 ? 'INUSE' : 'RINGING'
-    void a.node.set('device_state', device, change > 4900 ? 'BUSY' : state)
-    last.set(device, change > 4900 ? 'BUSY' : state)
-  }
-  await until(() => [...last].every(([device, state]) => b.asterisk.device(device) === state))
-})
-
-test.concurrent('a name that the node cannot keep is answered, so that Asterisk goes on', async (t) => {
-  const [a] = await startServers(t, 1)
-  a.asterisk.set('x'.repeat(2000), 'INUSE')
-  a.asterisk.set('Custom:next', 'INUSE')
-  await until(() => a.node.get('device_state', 'Custom:next') === 'INUSE')
-})
-
-test.concurrent('a device with the rule `latest` can be set on one Asterisk and cleared on another', async (t) => {
-  const [a, b, c] = await startServers(t, 3)
-  const areAll = (state: string): boolean =>
-    [a, b, c].every(({ asterisk }) => asterisk.device('Custom:night') === state)
-  a.asterisk.set('Custom:night', 'INUSE')
-  await until(() => areAll('INUSE'))
-  await pass(1000)
-  b.asterisk.set('Custom:night', 'NOT_INUSE')
-  await until(() => areAll('NOT_INUSE'))
-  // The database of the first one still has the old state.
-  a.asterisk.kill()
-  a.asterisk.own.set('Custom:night', 'INUSE')
-  await a.asterisk.start()
-  await until(() => areAll('NOT_INUSE'))
-  await a.stopNode()
-  await a.startNode()
-  await during(2000, () => areAll('NOT_INUSE'))
-  a.asterisk.set('Custom:night', 'BUSY')
-  await until(() => areAll('BUSY'))
-  await during(1500, () => areAll('BUSY'))
-  // A new server, whose Asterisk has another state in its database.
-  await c.stopNode()
-  rmSync(c.directory, { recursive: true })
-  c.asterisk.kill()
-  c.asterisk.own.set('Custom:night', 'INUSE')
-  await c.asterisk.start()
-  await c.startNode()
-  await until(() => areAll('BUSY'))
-})
-
-test.concurrent('a night mode that a phone switched off stays off when its node restarts and a server returns', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  const areAll = (state: string): boolean =>
-    [a, b].every(
-      ({ asterisk, node }) =>
-        asterisk.device('Custom:night') === state &&
-        node.get('device_state', 'Custom:night') === state,
+  test('applies its inbound and outbound filters', async (t) => {
+    const [a, b] = await startServers(t, 2, {
+      devicesIn: /^custom:/i,
+      devicesOut: /b$/,
+      mailboxesIn: /@default$/,
+    })
+    for (const device of ['PJSIP/b', 'Custom:a', 'Custom:b']) a.asterisk.set(device, 'INUSE')
+    for (const mailbox of ['1@other', '1@default']) a.asterisk.setMailbox(mailbox, 1)
+    await until(
+      () => b.asterisk.isWaiting('1@default') && b.asterisk.device('Custom:b') === 'INUSE',
     )
-  await b.node.set('device_state', 'Custom:night', 'INUSE')
-  await until(() => areAll('INUSE'))
-  await b.stopNode()
-  a.asterisk.set('Custom:night', 'NOT_INUSE')
-  await until(() => a.node.get('device_state', 'Custom:night') === 'NOT_INUSE')
-  await a.stopNode()
-  await a.startNode()
-  await during(1500, () => a.asterisk.device('Custom:night') === 'NOT_INUSE')
-  await b.startNode()
-  await until(() => areAll('NOT_INUSE'))
+    expect(b.node.list('device_state').map(({ key }) => key)).toEqual(['Custom:a', 'Custom:b'])
+    expect(b.asterisk.heard).toHaveLength(2)
+  })
+
+  test('adopts the entity ID of its Asterisk', async (t) => {
+    const [a] = await startServers(t, 1)
+    a.asterisk.set('Custom:a', 'INUSE')
+    await until(() => a.node.get('device_state', 'Custom:a') === 'INUSE')
+    expect(a.node.entity).toBe(a.asterisk.eid)
+  })
+
+  test('reports a configured entity ID that differs from that of Asterisk', async (t) => {
+    const [a] = await startServers(t, 1)
+    a.asterisk.set('Custom:a', 'INUSE')
+    await until(() => a.node.get('device_state', 'Custom:a') === 'INUSE')
+    await a.stopNode()
+    await a.startNode({ entityId: '02:00:00:00:00:09', entityFixed: true })
+    await until(() => a.bridge.status().problems.length > 0)
+    const [problem] = a.bridge.status().problems
+    expect(problem).toContain(
+      'Asterisk has the entity ID 02:00:00:00:00:01 and this node has 02:00:00:00:00:09',
+    )
+    expect(a.warnings).toContain(`asterisk: ${problem}`)
+    expect(a.node.get('device_state', 'Custom:a')).toBeUndefined()
+  })
 })
 
-test.concurrent('a node that returns does not take the night mode that it once told its Asterisk for news', async (t) => {
-  const [a, b] = await startServers(t, 2)
-  const areAll = (state: string): boolean =>
-    [a, b].every(({ asterisk }) => asterisk.device('Custom:night') === state)
-  await a.node.set('device_state', 'Custom:night', 'INUSE')
-  await until(() => areAll('INUSE'))
-  b.asterisk.set('Custom:night', 'NOT_INUSE')
-  await until(() => areAll('NOT_INUSE'))
-  await a.stopNode()
-  b.asterisk.set('Custom:night', 'INUSE')
-  await until(() => b.node.get('device_state', 'Custom:night') === 'INUSE')
-  await a.startNode()
-  await during(3000, () => b.asterisk.device('Custom:night') === 'INUSE')
-  await until(() => areAll('INUSE'))
+describe.concurrent('a failure of Asterisk', () => {
+  test('a crash withdraws its device states until it is back', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    a.asterisk.set('Custom:a', 'INUSE')
+    b.asterisk.set('Custom:b', 'BUSY')
+    await until(
+      () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY',
+    )
+    const asked = a.asterisk.refreshes['asterisk-devicestate']
+    a.asterisk.kill()
+    await until(() => b.asterisk.device('Custom:a') === 'UNKNOWN', 5000)
+    expect(a.bridge.status()).toMatchObject({ connected: false, devices: 0 })
+    await a.asterisk.start(1000)
+    await until(
+      () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'BUSY',
+    )
+    expect(a.bridge.status()).toMatchObject({ connected: true, problems: [] })
+    // An Asterisk that starts reports all its devices without being asked.
+    expect(a.asterisk.refreshes['asterisk-devicestate']).toBe(asked)
+  })
+
+  test('a restart on another SIP port does not stop replication', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    a.asterisk.kill()
+    const moved = new ScriptedAsterisk(a.asterisk.eid, a.settings.sipListen.port)
+    t.onTestFinished(() => moved.kill())
+    await moved.start()
+    moved.set('Custom:a', 'INUSE')
+    b.asterisk.set('Custom:b', 'BUSY')
+    await until(
+      () => b.asterisk.device('Custom:a') === 'INUSE' && moved.device('Custom:b') === 'BUSY',
+    )
+    expect(a.bridge.status()).toMatchObject({
+      asterisk: `127.0.0.1:${moved.port}`,
+      connected: true,
+      problems: [],
+    })
+  })
+
+  test('silence is reported as a problem with a remedy', async (t) => {
+    const [a] = await startServers(t, 1)
+    a.asterisk.kill()
+    await until(() => a.warnings.length > 0)
+    expect(a.warnings[0]).toMatch(
+      `Asterisk does not answer at 127.0.0.1:${a.asterisk.port}. To check its configuration, run "lampfield asterisk setup"`,
+    )
+    expect(a.bridge.status()).toMatchObject({
+      connected: false,
+      problems: [expect.stringContaining('does not answer')],
+    })
+    expect(a.bridge.counts()).toMatchObject({ asterisk_problems: 1 })
+  })
+
+  test('a missing configuration is a problem until it is loaded', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    b.asterisk.set('Custom:b', 'INUSE')
+    a.asterisk.kill()
+    a.asterisk.own.set('Custom:a', 'INUSE')
+    a.asterisk.status = 401
+    await a.asterisk.start()
+    await until(() => a.bridge.status().problems.length > 0)
+    expect(a.bridge.status().problems).toEqual([
+      expect.stringMatching(
+        /refuses this node \(401 .*\)\. To check .* run "lampfield asterisk setup"/,
+      ),
+    ])
+    a.asterisk.status = undefined
+    a.asterisk.reload()
+    await until(
+      () => a.asterisk.device('Custom:b') === 'INUSE' && b.asterisk.device('Custom:a') === 'INUSE',
+    )
+    await until(() => a.bridge.status().problems.length === 0)
+  })
+
+  test('a refusal after a quick restart is detected without any other server', async (t) => {
+    const [a] = await startServers(t, 1)
+    a.asterisk.setMailbox('100@default', 1)
+    const isRefused = (): boolean =>
+      a.bridge.status().problems.some((problem) => problem.includes('refuses this node (403'))
+    const restart = async (
+      status: number | undefined,
+      publishes = status === undefined,
+    ): Promise<void> => {
+      a.asterisk.kill()
+      a.asterisk.status = status
+      await a.asterisk.start()
+      if (publishes) a.asterisk.reload()
+    }
+    for (const publishes of [true, false]) {
+      await restart(403, publishes)
+      await until(isRefused)
+      await during(6000, isRefused)
+      expect(a.bridge.status().problems[0]).toContain('run "lampfield asterisk setup"')
+      await restart(undefined)
+      await until(() => a.bridge.status().problems.length === 0)
+    }
+  })
+})
+
+describe.concurrent('a node that stops', () => {
+  test('turns off no BLF lamp during a planned restart', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    a.asterisk.set('Custom:a', 'INUSE')
+    b.asterisk.set('Custom:b', 'INUSE')
+    await until(
+      () => b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE',
+    )
+    const areOn = (): boolean =>
+      b.asterisk.device('Custom:a') === 'INUSE' && a.asterisk.device('Custom:b') === 'INUSE'
+    const before = { ...a.asterisk.refreshes }
+    const restart = (async () => {
+      await a.stopNode({ returns: true })
+      await pass(1000)
+      await a.startNode()
+    })()
+    await during(7000, areOn)
+    await restart
+    expect(a.asterisk.refreshes).toEqual({
+      'asterisk-devicestate': before['asterisk-devicestate'] + 1,
+      'asterisk-mwi': before['asterisk-mwi'] + 1,
+    })
+  })
+
+  test('withdraws the states of other servers from its Asterisk', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    b.asterisk.set('Custom:b', 'INUSE')
+    await until(() => a.asterisk.device('Custom:b') === 'INUSE')
+    await a.stopNode()
+    expect(a.asterisk.device('Custom:b')).toBe('UNKNOWN')
+    expect(b.asterisk.device('Custom:b')).toBe('INUSE')
+  })
+
+  test('withdraws at its next start the states of a server that left meanwhile', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    b.asterisk.set('Custom:b', 'INUSE')
+    await until(() => a.asterisk.device('Custom:b') === 'INUSE')
+    await a.stopNode({ returns: true })
+    await b.stopNode()
+    await a.startNode()
+    expect(a.asterisk.device('Custom:b')).toBe('INUSE')
+    await until(() => a.asterisk.device('Custom:b') === 'UNKNOWN')
+  })
+})
+
+describe.concurrent('a device with the reducer latest', () => {
+  test('has its newest state on all servers, across restarts', async (t) => {
+    const [a, b, c] = await startServers(t, 3)
+    const areAll = (state: string): boolean =>
+      [a, b, c].every(({ asterisk }) => asterisk.device('Custom:night') === state)
+    a.asterisk.set('Custom:night', 'INUSE')
+    await until(() => areAll('INUSE'))
+    await pass(1000)
+    b.asterisk.set('Custom:night', 'NOT_INUSE')
+    await until(() => areAll('NOT_INUSE'))
+    // The database of the first one still has the old state.
+    a.asterisk.kill()
+    a.asterisk.own.set('Custom:night', 'INUSE')
+    await a.asterisk.start()
+    await until(() => areAll('NOT_INUSE'))
+    await a.stopNode()
+    await a.startNode()
+    await during(2000, () => areAll('NOT_INUSE'))
+    a.asterisk.set('Custom:night', 'BUSY')
+    await until(() => areAll('BUSY'))
+    await during(1500, () => areAll('BUSY'))
+    // A new server, whose Asterisk has another state in its database.
+    await c.stopNode()
+    rmSync(c.directory, { recursive: true })
+    c.asterisk.kill()
+    c.asterisk.own.set('Custom:night', 'INUSE')
+    await c.asterisk.start()
+    await c.startNode()
+    await until(() => areAll('BUSY'))
+  })
+
+  test('keeps the state that a phone set when a server with an older one returns', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    const areAll = (state: string): boolean =>
+      [a, b].every(
+        ({ asterisk, node }) =>
+          asterisk.device('Custom:night') === state &&
+          node.get('device_state', 'Custom:night') === state,
+      )
+    await b.node.set('device_state', 'Custom:night', 'INUSE')
+    await until(() => areAll('INUSE'))
+    await b.stopNode()
+    a.asterisk.set('Custom:night', 'NOT_INUSE')
+    await until(() => a.node.get('device_state', 'Custom:night') === 'NOT_INUSE')
+    await a.stopNode()
+    await a.startNode()
+    await during(1500, () => a.asterisk.device('Custom:night') === 'NOT_INUSE')
+    await b.startNode()
+    await until(() => areAll('NOT_INUSE'))
+  })
+
+  test('is not reverted by the stale Asterisk of a returning node', async (t) => {
+    const [a, b] = await startServers(t, 2)
+    const areAll = (state: string): boolean =>
+      [a, b].every(({ asterisk }) => asterisk.device('Custom:night') === state)
+    await a.node.set('device_state', 'Custom:night', 'INUSE')
+    await until(() => areAll('INUSE'))
+    b.asterisk.set('Custom:night', 'NOT_INUSE')
+    await until(() => areAll('NOT_INUSE'))
+    await a.stopNode()
+    b.asterisk.set('Custom:night', 'INUSE')
+    await until(() => b.node.get('device_state', 'Custom:night') === 'INUSE')
+    await a.startNode()
+    await during(3000, () => b.asterisk.device('Custom:night') === 'INUSE')
+    await until(() => areAll('INUSE'))
+  })
 })

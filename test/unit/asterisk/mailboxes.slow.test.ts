@@ -1,4 +1,4 @@
-import { expect, test, type TestContext } from 'vitest'
+import { describe, expect, test, type TestContext } from 'vitest'
 import { during, pass, until } from '../../support/wait.ts'
 import { startServers, type Server } from '../../support/bridge/site.ts'
 
@@ -20,45 +20,47 @@ async function waiting(test: TestContext, count: number): Promise<Server[]> {
   return servers
 }
 
-test.concurrent('a message that waits keeps its lamp on, whichever server restarts or reloads its voicemail', async (t) => {
-  const servers = await waiting(t, 3)
-  const areOn = (): boolean => servers.every(({ asterisk }) => asterisk.isWaiting(box))
-  for (const server of [2, 0, 1]) {
-    const { asterisk } = servers[server]!
-    asterisk.kill()
-    await asterisk.start(200)
-    await until(areOn)
+describe.concurrent('message waiting', () => {
+  test('the MWI lamp stays on whichever server restarts or reloads its voicemail', async (t) => {
+    const servers = await waiting(t, 3)
+    const areOn = (): boolean => servers.every(({ asterisk }) => asterisk.isWaiting(box))
+    for (const server of [2, 0, 1]) {
+      const { asterisk } = servers[server]!
+      asterisk.kill()
+      await asterisk.start(200)
+      await until(areOn)
+      await during(500, areOn)
+    }
+    servers[1]!.asterisk.reloadVoicemail()
+    await pass(500)
     await during(500, areOn)
-  }
-  servers[1]!.asterisk.reloadVoicemail()
-  await pass(500)
-  await during(500, areOn)
-  for (const server of [1, 2, 0]) {
-    await servers[server]!.stopNode()
-    await during(500, areOn)
-    await servers[server]!.startNode()
-    await during(1500, areOn)
-  }
-})
+    for (const server of [1, 2, 0]) {
+      await servers[server]!.stopNode()
+      await during(500, areOn)
+      await servers[server]!.startNode()
+      await during(1500, areOn)
+    }
+  })
 
-test.concurrent('a mail server can publish mailboxes and nothing else', async (t) => {
-  const [mail, phones] = await startServers(t, 2)
-  await mail.stopNode()
-  await mail.startNode({ channels: [{ channel: 'mwi', subscribe: false }] })
-  await pass(1000)
-  mail.asterisk.set('Custom:a', 'INUSE')
-  mail.asterisk.setMailbox(box, 1)
-  await until(() => phones.asterisk.isWaiting(box))
-  expect(phones.asterisk.heard).toEqual([`${box} 1/0`])
-})
+  test('a voicemail server can publish only mailboxes', async (t) => {
+    const [mail, phones] = await startServers(t, 2)
+    await mail.stopNode()
+    await mail.startNode({ channels: [{ channel: 'mwi', subscribe: false }] })
+    await pass(1000)
+    mail.asterisk.set('Custom:a', 'INUSE')
+    mail.asterisk.setMailbox(box, 1)
+    await until(() => phones.asterisk.isWaiting(box))
+    expect(phones.asterisk.heard).toEqual([`${box} 1/0`])
+  })
 
-test.concurrent('a node can stop while Asterisk reloads its voicemail', async (t) => {
-  const [a] = await startServers(t, 1)
-  for (const mailbox of [box, '101@default']) a.asterisk.setMailbox(mailbox, 1)
-  await until(() => a.node.list('mwi').length === 2)
-  a.asterisk.reloadVoicemail()
-  await pass(50)
-  await a.stopNode()
-  // An error after the end would fail the run.
-  await pass(500)
+  test('a node can stop while Asterisk reloads its voicemail', async (t) => {
+    const [a] = await startServers(t, 1)
+    for (const mailbox of [box, '101@default']) a.asterisk.setMailbox(mailbox, 1)
+    await until(() => a.node.list('mwi').length === 2)
+    a.asterisk.reloadVoicemail()
+    await pass(50)
+    await a.stopNode()
+    // An error after the end would fail the run.
+    await pass(500)
+  })
 })

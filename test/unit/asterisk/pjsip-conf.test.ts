@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { pjsipConf } from '../../../src/asterisk/link/pjsip-conf.ts'
 
 const settings = {
@@ -8,26 +8,28 @@ const settings = {
   name: 'node',
 } as const
 
-test('the block of pjsip.conf names the address of the node and refers to its own sections only', () => {
-  const block = pjsipConf(settings)
-  expect(block).toContain('server_uri=sip:node@127.0.0.1:5070\n')
-  expect(block).toContain('match=127.0.0.1:5070\n')
-  const sections = new Set([...block.matchAll(/^\[(.+)\]$/gm)].map(([, name]) => name))
-  const references = [...block.matchAll(/^(?:endpoint|auth|event_\S+|\w+_publish)=(.+)$/gm)].map(
-    ([, name]) => name,
-  )
-  expect(references.length).toBeGreaterThan(5)
-  for (const name of references) expect(sections).toContain(name)
-})
+describe('the generated sections of pjsip.conf', () => {
+  test('refer only to the node and to each other', () => {
+    const block = pjsipConf(settings)
+    expect(block).toContain('server_uri=sip:node@127.0.0.1:5070\n')
+    expect(block).toContain('match=127.0.0.1:5070\n')
+    const sections = new Set([...block.matchAll(/^\[(.+)\]$/gm)].map(([, name]) => name))
+    const references = [...block.matchAll(/^(?:endpoint|auth|event_\S+|\w+_publish)=(.+)$/gm)].map(
+      ([, name]) => name,
+    )
+    expect(references.length).toBeGreaterThan(5)
+    for (const name of references) expect(sections).toContain(name)
+  })
 
-test('an address that only the node has needs no port, which old releases of Asterisk do not understand', () => {
-  expect(pjsipConf({ ...settings, sipListen: { host: '127.0.0.70', port: 5070 } })).toContain(
-    'match=127.0.0.70\n',
-  )
-})
+  test('match a dedicated loopback address without a port', () => {
+    expect(pjsipConf({ ...settings, sipListen: { host: '127.0.0.70', port: 5070 } })).toContain(
+      'match=127.0.0.70\n',
+    )
+  })
 
-test('credentials get a section of their own, and a semicolon begins no comment', () => {
-  const block = pjsipConf({ ...settings, credentials: { username: 'node', password: 'a;b' } })
-  expect(block).toContain('auth=node-auth\n')
-  expect(block).toContain('username=node\npassword=a\\;b\n')
+  test('have an auth section with an escaped password', () => {
+    const block = pjsipConf({ ...settings, credentials: { username: 'node', password: 'a;b' } })
+    expect(block).toContain('auth=node-auth\n')
+    expect(block).toContain('username=node\npassword=a\\;b\n')
+  })
 })

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { authorize } from '../../../src/asterisk/sip/digest.ts'
 import {
   formatResponse,
@@ -27,71 +27,79 @@ const publish = [
   '{"type":"devicestate","device":"Custom:mystate","state":"INUSE","cachable":1,"eid":"02:00:00:00:00:01"}',
 ].join('\r\n')
 
-test('a request of Asterisk is read, and its response repeats what identifies it', () => {
-  const request = parseSip(Buffer.from(publish)) as SipRequest
-  expect(request).toMatchObject({ method: 'PUBLISH', uri: 'sip:lampfield@127.0.0.1:5070' })
-  expect(JSON.parse(request.body)).toMatchObject({ device: 'Custom:mystate' })
-  const response = parseSip(
-    Buffer.from(formatResponse(request, 200, [['sip-etag', 'a']], '127.0.0.1', 5060)),
-  )
-  expect(response).toMatchObject({ status: 200, reason: 'OK', body: '' })
-  expect(headerOf(response, 'via')).toBe(
-    'SIP/2.0/UDP 127.0.0.1:5060;received=127.0.0.1;rport=5060;branch=z9hG4bKPj719427c3-4f95-4137-a6f3-db327fa89151',
-  )
-  for (const name of ['from', 'call-id', 'cseq']) {
-    expect(headerOf(response, name)).toBe(headerOf(request, name))
-  }
-  expect(headerOf(response, 'to')).toMatch(/^<sip:lampfield@127.0.0.1>;tag=./)
-})
-
-test('short header names and folded lines are read', () => {
-  const text = publish
-    .replace('Via:', 'v:')
-    .replace('Event: ', 'o:\r\n\t')
-    .replace('Content-Length:', 'l:')
-  const request = parseSip(Buffer.from(text))
-  expect(headerOf(request, 'event')).toBe('asterisk-devicestate')
-  expect(request.body).toHaveLength(103)
-})
-
-test.each([
-  ['', 'no empty line'],
-  [publish.replace('PUBLISH sip', 'PUBLISH  sip'), 'begins with "PUBLISH  sip'],
-  [
-    publish.replace('Content-Length:   103', 'Content-Length: 104'),
-    'Content-Length "104" and a body of 103 bytes',
-  ],
-  [publish.replace('Content-Length:   103', 'Content-Length: -1'), 'Content-Length "-1"'],
-  [publish.replace(/Call-ID.*\r\n/, ''), 'no call-id header'],
-  [publish.replace('Expires: 60', 'Expires'), 'the header line "Expires" without a name'],
-  [publish + 'x'.repeat(8192), 'at most 8192 are read'],
-])('a wrong message is refused, and the error says what is wrong: %#', (text, error) => {
-  expect(() => parseSip(Buffer.from(text))).toThrow(error)
-})
-
-test('a body in UTF-8 keeps its length', () => {
-  const headers = ['via', 'from', 'to', 'call-id', 'cseq'].map((name) => [name, 'x'] as const)
-  expect(parseSip(Buffer.from(formatSip('OPTIONS sip:a SIP/2.0', headers, '"Büro"'))).body).toBe(
-    '"Büro"',
-  )
-})
-
-test.each([
-  ['MD5', '8ca523f5e9506fed4657c9700eebdbec'],
-  ['SHA-256', '753927fa0e85d155564e2e272a28d1802ca10daf4496794697cf8db5856cb6c1'],
-])('a challenge is answered as in the example of RFC 7616, with %s', (algorithm, response) => {
-  const nonce = '7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v'
-  const challenge = `Digest realm="http-auth@example.org", qop="auth, auth-int", algorithm=${algorithm}, nonce="${nonce}", opaque="FQhe"`
-  const credentials = { username: 'Mufasa', password: 'Circle of Life' }
-  const answer = authorize(challenge, {
-    method: 'GET',
-    uri: '/dir/index.html',
-    credentials,
-    cnonce: 'f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ',
+describe('SIP messages', () => {
+  test('a PUBLISH of Asterisk is parsed', () => {
+    const request = parseSip(Buffer.from(publish)) as SipRequest
+    expect(request).toMatchObject({ method: 'PUBLISH', uri: 'sip:lampfield@127.0.0.1:5070' })
+    expect(JSON.parse(request.body)).toMatchObject({ device: 'Custom:mystate' })
   })
-  expect(answer).toContain(`response="${response}"`)
-  expect(answer).toContain('opaque="FQhe"')
-  expect(
-    authorize('Basic realm="asterisk"', { method: 'GET', uri: '/', credentials }),
-  ).toBeUndefined()
+
+  test('a response copies the headers that identify its request', () => {
+    const request = parseSip(Buffer.from(publish)) as SipRequest
+    const response = parseSip(
+      Buffer.from(formatResponse(request, 200, [['sip-etag', 'a']], '127.0.0.1', 5060)),
+    )
+    expect(response).toMatchObject({ status: 200, reason: 'OK', body: '' })
+    expect(headerOf(response, 'via')).toBe(
+      'SIP/2.0/UDP 127.0.0.1:5060;received=127.0.0.1;rport=5060;branch=z9hG4bKPj719427c3-4f95-4137-a6f3-db327fa89151',
+    )
+    for (const name of ['from', 'call-id', 'cseq']) {
+      expect(headerOf(response, name)).toBe(headerOf(request, name))
+    }
+    expect(headerOf(response, 'to')).toMatch(/^<sip:lampfield@127.0.0.1>;tag=./)
+  })
+
+  test('compact header names and folded lines are parsed', () => {
+    const text = publish
+      .replace('Via:', 'v:')
+      .replace('Event: ', 'o:\r\n\t')
+      .replace('Content-Length:', 'l:')
+    const request = parseSip(Buffer.from(text))
+    expect(headerOf(request, 'event')).toBe('asterisk-devicestate')
+    expect(request.body).toHaveLength(103)
+  })
+
+  test.each([
+    ['', 'no empty line'],
+    [publish.replace('PUBLISH sip', 'PUBLISH  sip'), 'begins with "PUBLISH  sip'],
+    [
+      publish.replace('Content-Length:   103', 'Content-Length: 104'),
+      'Content-Length "104" and a body of 103 bytes',
+    ],
+    [publish.replace('Content-Length:   103', 'Content-Length: -1'), 'Content-Length "-1"'],
+    [publish.replace(/Call-ID.*\r\n/, ''), 'no call-id header'],
+    [publish.replace('Expires: 60', 'Expires'), 'the header line "Expires" without a name'],
+    [publish + 'x'.repeat(8192), 'at most 8192 are read'],
+  ])('malformed message %# is rejected with its reason', (text, error) => {
+    expect(() => parseSip(Buffer.from(text))).toThrow(error)
+  })
+
+  test('Content-Length counts the bytes of UTF-8', () => {
+    const headers = ['via', 'from', 'to', 'call-id', 'cseq'].map((name) => [name, 'x'] as const)
+    expect(parseSip(Buffer.from(formatSip('OPTIONS sip:a SIP/2.0', headers, '"Büro"'))).body).toBe(
+      '"Büro"',
+    )
+  })
+})
+
+describe('digest authentication', () => {
+  test.each([
+    ['MD5', '8ca523f5e9506fed4657c9700eebdbec'],
+    ['SHA-256', '753927fa0e85d155564e2e272a28d1802ca10daf4496794697cf8db5856cb6c1'],
+  ])('matches the example of RFC 7616 with %s', (algorithm, response) => {
+    const nonce = '7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v'
+    const challenge = `Digest realm="http-auth@example.org", qop="auth, auth-int", algorithm=${algorithm}, nonce="${nonce}", opaque="FQhe"`
+    const credentials = { username: 'Mufasa', password: 'Circle of Life' }
+    const answer = authorize(challenge, {
+      method: 'GET',
+      uri: '/dir/index.html',
+      credentials,
+      cnonce: 'f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ',
+    })
+    expect(answer).toContain(`response="${response}"`)
+    expect(answer).toContain('opaque="FQhe"')
+    expect(
+      authorize('Basic realm="asterisk"', { method: 'GET', uri: '/', credentials }),
+    ).toBeUndefined()
+  })
 })

@@ -1,5 +1,5 @@
 /** What other servers learn of a user of FreePBX, beside the states of her phones. */
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { followUsers } from '../../../src/asterisk/state/users.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import type { DeviceState } from '../../../src/index.ts'
@@ -25,28 +25,30 @@ async function twoServers() {
   return { other: other!, report, seen: (device: string) => other!.get('device_state', device) }
 }
 
-test('a user has the combined state of her phones, and not that of a phone with the same name on another server', async () => {
-  const { other, report, seen } = await twoServers()
-  await report('DAHDI/1', 'INUSE', other)
-  await report('DAHDI/1', 'NOT_INUSE')
-  expect(seen('User:200')).toBe('NOT_INUSE')
-  await report('PJSIP/5001', 'RINGING')
-  expect(seen('User:200')).toBe('RINGING')
-  await report('PJSIP/5001', undefined)
-  await report('DAHDI/1', undefined)
-  expect(seen('User:200')).toBeUndefined()
-})
+describe('the summary devices of a FreePBX user', () => {
+  test('User: aggregates only the phones on her own server', async () => {
+    const { other, report, seen } = await twoServers()
+    await report('DAHDI/1', 'INUSE', other)
+    await report('DAHDI/1', 'NOT_INUSE')
+    expect(seen('User:200')).toBe('NOT_INUSE')
+    await report('PJSIP/5001', 'RINGING')
+    expect(seen('User:200')).toBe('RINGING')
+    await report('PJSIP/5001', undefined)
+    await report('DAHDI/1', undefined)
+    expect(seen('User:200')).toBeUndefined()
+  })
 
-test('an agent pauses while a queue of her own server has her paused', async () => {
-  const { other, report, seen } = await twoServers()
-  const pause = (queue: number): string => `Queue:${queue}_pause_Local/201@from-queue/n`
-  await report(pause(400), 'INUSE', other)
-  expect(seen('Pause:201')).toBeUndefined()
-  // Asterisk reports its devices in any order.
-  await report(pause(400), 'INUSE')
-  await report('PJSIP/201', 'NOT_INUSE')
-  await report(pause(401), 'NOT_INUSE')
-  expect(seen('Pause:201')).toBe('INUSE')
-  await report(pause(400), 'NOT_INUSE')
-  expect(seen('Pause:201')).toBeUndefined()
+  test('Pause: is in use while a queue of her own server has her paused', async () => {
+    const { other, report, seen } = await twoServers()
+    const pause = (queue: number): string => `Queue:${queue}_pause_Local/201@from-queue/n`
+    await report(pause(400), 'INUSE', other)
+    expect(seen('Pause:201')).toBeUndefined()
+    // Asterisk reports its devices in any order.
+    await report(pause(400), 'INUSE')
+    await report('PJSIP/201', 'NOT_INUSE')
+    await report(pause(401), 'NOT_INUSE')
+    expect(seen('Pause:201')).toBe('INUSE')
+    await report(pause(400), 'NOT_INUSE')
+    expect(seen('Pause:201')).toBeUndefined()
+  })
 })

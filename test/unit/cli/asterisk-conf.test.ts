@@ -1,7 +1,7 @@
 /** The setup reads the files of Asterisk as Asterisk does, however they were saved. */
 import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { readAsteriskConf } from '../../../src/cli/setup/inspect/asterisk-conf.ts'
 import { Draft } from '../../../src/cli/files/draft.ts'
 import { makeDirectory } from '../../support/machine.ts'
@@ -24,46 +24,48 @@ function read(files: Readonly<Record<string, string>>) {
   ]
 }
 
-test.each([
-  ['with a byte-order mark and CRLF', '\ufeff[100]\r\ntype=endpoint\r\n'],
-  ['with blanks, arrows and capitals', '\n \t[100]  \n\tType =>  endpoint\t'],
-  [
-    'with comments',
-    ';------\n[100] ; desk\ntype=endpoint;--== end ==--;\n;-- [101]\n;-- inner --;\n[102] --;\n',
-  ],
-  ['with a template', '[phone](!)\ntype=endpoint\n[100](Phone)\n'],
-  ['with an addition', '[100]\n[100](+)\ntype=endpoint\n#tryinclude none.conf\n'],
-])('a section is the same %s', (_, text) => {
-  expect(read({ 'pjsip.conf': text })).toEqual(['100: type=endpoint'])
-})
+describe('the parser for the configuration files of Asterisk', () => {
+  test.each([
+    ['with a byte-order mark and CRLF', '\ufeff[100]\r\ntype=endpoint\r\n'],
+    ['with blanks, arrows and capitals', '\n \t[100]  \n\tType =>  endpoint\t'],
+    [
+      'with comments',
+      ';------\n[100] ; desk\ntype=endpoint;--== end ==--;\n;-- [101]\n;-- inner --;\n[102] --;\n',
+    ],
+    ['with a template', '[phone](!)\ntype=endpoint\n[100](Phone)\n'],
+    ['with an addition', '[100]\n[100](+)\ntype=endpoint\n#tryinclude none.conf\n'],
+  ])('reads a section %s', (_, text) => {
+    expect(read({ 'pjsip.conf': text })).toEqual(['100: type=endpoint'])
+  })
 
-test('an addition goes to the section of its type, and an escaped semicolon begins no comment', () => {
-  const text = '[100]\ntype=endpoint\n[100]\ntype=auth\n[100](+type=auth)\npassword=a\\;b\n'
-  expect(read({ 'pjsip.conf': text })).toEqual([
-    '100: type=endpoint',
-    '100: type=auth password=a;b',
-  ])
-})
+  test('appends a line with an escaped semicolon to the section that (+type=…) selects', () => {
+    const text = '[100]\ntype=endpoint\n[100]\ntype=auth\n[100](+type=auth)\npassword=a\\;b\n'
+    expect(read({ 'pjsip.conf': text })).toEqual([
+      '100: type=endpoint',
+      '100: type=auth password=a;b',
+    ])
+  })
 
-test.each(['sites/*/*.conf', '"sites/[ab]/?.conf"', '<sites/{a,b}/1.conf>'])(
-  '#include %s finds its files in order',
-  (pattern) => {
-    const files = {
-      'sites/b/1.conf': '[200]',
-      'sites/a/1.conf': '[100]',
-      'sites/a/.old.conf': '[0]',
-      'sites/a/1.conf~': '[0]',
-    }
-    expect(read({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual(['100: ', '200: '])
-  },
-)
+  test.each(['sites/*/*.conf', '"sites/[ab]/?.conf"', '<sites/{a,b}/1.conf>'])(
+    '#include %s finds its files in order',
+    (pattern) => {
+      const files = {
+        'sites/b/1.conf': '[200]',
+        'sites/a/1.conf': '[100]',
+        'sites/a/.old.conf': '[0]',
+        'sites/a/1.conf~': '[0]',
+      }
+      expect(read({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual(['100: ', '200: '])
+    },
+  )
 
-test.each([
-  ['#include phones/*.conf', 'pjsip.conf:2 includes phones/*.conf, which does not exist'],
-  ['#include pjsip*', 'pjsip.conf:2 includes a file that includes it again'],
-  ['[100](phone)', 'pjsip.conf:2 needs a section [phone] above it'],
-  ['[100', 'pjsip.conf:2 lacks the "]"'],
-  ['type=endpoint', 'pjsip.conf:2 belongs to no section'],
-])('the line %s is named, because Asterisk would reject the whole file', (line, fault) => {
-  expect(read({ 'pjsip.conf': `; Phones\n${line}\n` }).at(-1)).toContain(fault)
+  test.each([
+    ['#include phones/*.conf', 'pjsip.conf:2 includes phones/*.conf, which does not exist'],
+    ['#include pjsip*', 'pjsip.conf:2 includes a file that includes it again'],
+    ['[100](phone)', 'pjsip.conf:2 needs a section [phone] above it'],
+    ['[100', 'pjsip.conf:2 lacks the "]"'],
+    ['type=endpoint', 'pjsip.conf:2 belongs to no section'],
+  ])('reports the line %s, for which Asterisk would reject the file', (line, fault) => {
+    expect(read({ 'pjsip.conf': `; Phones\n${line}\n` }).at(-1)).toContain(fault)
+  })
 })
