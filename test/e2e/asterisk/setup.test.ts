@@ -294,7 +294,12 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
       'endpoint/cache=memory_cache',
       'endpoint=realtime,ps_endpoints',
     ]
-    await begin({ ...realtime(), 'sorcery.conf': `[res_pjsip]\n${sources.join('\n')}\n` })
+    // The list stops at the cache as soon as the file has an endpoint, such as that of the node.
+    await begin({
+      ...realtime(),
+      'pjsip.conf': udp,
+      'sorcery.conf': `[res_pjsip]\n${sources.join('\n')}\n`,
+    })
 
     expect(await attempt('lampfield asterisk setup --yes')).toMatch(/exit 0$/)
     await statesFlow()
