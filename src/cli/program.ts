@@ -1,9 +1,10 @@
 /** The command line: the list of all commands, their parser, and the exit code. */
 import { readFileSync } from 'node:fs'
-import { Command as Parser, CommanderError } from 'commander'
+import { Command as Parser, CommanderError, Help } from 'commander'
+import { isBug } from '../cluster/telemetry.ts'
 import { ControlClient } from '../control/client/client.ts'
 import { parseRemoteNode } from '../control/client/remote.ts'
-import { invalid, LampfieldError } from '../model/error.ts'
+import { invalid, LampfieldError, messageOf } from '../model/error.ts'
 import { CommandError } from './command-error.ts'
 import { changeCommands } from './commands/changes.ts'
 import type { Call, Command } from './commands/command.ts'
@@ -12,11 +13,20 @@ import { configCommands } from './commands/config.ts'
 import { Console } from './commands/console.ts'
 import { deviceCommands } from './commands/devices.ts'
 import { healthCommands } from './commands/health.ts'
+import {
+  examplesText,
+  firstExamples,
+  headingOf,
+  inHelpOrder,
+  otherHeading,
+  parentSummaries,
+} from './commands/help.ts'
 import { configFlag, installationCommands } from './commands/installation.ts'
 import { mailboxCommands } from './commands/mailboxes.ts'
 import { manualPage } from './commands/manual.ts'
 import { memberCommands } from './commands/members.ts'
 import { writePackageFiles } from './commands/package-files.ts'
+import { statusCommand } from './commands/status.ts'
 import { valueCommands } from './commands/values.ts'
 import { faultsError, readConfiguration, rows } from './configuration/configuration.ts'
 import { delayRestart } from './daemon/systemd.ts'
@@ -47,6 +57,7 @@ const settingFlags = Object.fromEntries(
 
 /** The commands that ask the running node. */
 const queries: readonly Command[] = [
+  statusCommand,
   ...memberCommands,
   ...deviceCommands,
   ...mailboxCommands,
@@ -56,9 +67,10 @@ const queries: readonly Command[] = [
 ]
 
 /** All commands, in the order of the help. */
-export const commands: readonly Command[] = [
+export const commands: readonly Command[] = inHelpOrder([
   {
     usage: 'start',
+    summary: 'Run a node in the foreground',
     help: 'Runs a node until Ctrl-C. Each setting comes from its flag, else from the environment (LAMPFIELD_CLUSTER and so on), else from the configuration file.',
     options: { ...configFlag, ...settingFlags, '--no-mdns': 'the same as --mdns no' },
     examples: ['start --http 127.0.0.1:8090', 'start --data-dir /tmp/second --name second'],
@@ -70,6 +82,7 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'demo',
+    summary: 'Show a crash and a partition on three nodes',
     help: 'Shows three nodes on this machine that discover each other, replicate a state, and recover from a crash and a network partition. It leaves nothing behind.',
     options: {
       '--web':
@@ -90,6 +103,7 @@ export const commands: readonly Command[] = [
   ...installationCommands,
   {
     usage: 'console [line]',
+    summary: 'Open an Asterisk-style console (also -rx)',
     help: 'Opens a console that understands the commands of Asterisk, or runs one line of it. -rx does the same as in Asterisk.',
     examples: ['console', '-rx "core show hints"', '-rx "devstate change Custom:mystate INUSE"'],
     async run({ args: [line], options, terminal, client }) {
@@ -106,6 +120,7 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'completion <shell>',
+    summary: 'Print a completion script for a shell',
     help: 'Prints a script that completes commands and device names in bash, zsh or fish.',
     examples: ['completion bash > /etc/bash_completion.d/lampfield'],
     async run({ args: [shell = ''], terminal }) {
@@ -118,19 +133,18 @@ export const commands: readonly Command[] = [
   },
   {
     usage: 'manual',
+    summary: 'Print the man page',
     help: 'Prints the manual page of all commands.',
     examples: ['manual | man -l -'],
     run: async ({ terminal }) => void terminal.stdout.write(manualPage(commands, version)),
   },
-]
+])
 
 /**
  * Verbs of other daemons, and what does their work here. By their spelling, the parser would
  * suggest `start` or `db get`.
  */
 const otherVerbs = {
-  status:
-    '"lampfield check" says whether all is well, "lampfield members" lists the servers, and "lampfield asterisk status" shows the bridge',
   stop: 'run "systemctl stop lampfield", or send SIGTERM to the node',
   restart: 'run "systemctl restart lampfield"',
   'db set': 'run "lampfield db put FAMILY KEY VALUE"',
@@ -182,8 +196,9 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
   } catch (error) {
     // The parser has printed the reason.
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
-    if (!(error instanceof Error)) throw error
-    terminal.stderr.write(error.message.replaceAll(/^/gm, 'lampfield: ') + '\n')
+
+    const message = (isBug(error) ? (error as Error).stack : undefined) ?? messageOf(error)
+    terminal.stderr.write(message.replaceAll(/^/gm, 'lampfield: ') + '\n')
     if (
       error instanceof LampfieldError &&
       (error.code === 'invalid-argument' || error.code === 'file-invalid')
@@ -206,7 +221,11 @@ function createParser(
       '--version',
       'print the versions of Lampfield and of its Node.js',
     )
-    .configureHelp({ showGlobalOptions: true })
+    .configureHelp({
+      showGlobalOptions: true,
+      subcommandTerm: (command) => new Help().subcommandTerm(command).replace(' [options]', ''),
+    })
+    .addHelpText('after', examplesText(firstExamples))
     .configureOutput({
       writeOut: (text) => stdout.write(text),
       writeErr: (text) => stderr.write(text.replace(/^error:/, 'lampfield:')),
@@ -214,21 +233,15 @@ function createParser(
     .exitOverride()
   for (const [flag, text] of Object.entries(commonFlags)) program.option(flag, text)
   for (const command of [...commands, completeCommand, packageCommand]) {
-    const { usage, help, options = {}, examples = [] } = command
+    const { usage, summary, help, options = {}, examples = [] } = command
     const { parent, own } = placeOf(program, usage)
     const parsed = parent
       .command(own, { hidden: !commands.includes(command) })
-      .summary(help.replace(/\.( .*)?$/, ''))
+      .summary(summary)
       .description(help)
     for (const [flag, text] of Object.entries(options)) parsed.option(flag, text)
-    if (examples.length > 0) {
-      parsed.addHelpText(
-        'after',
-        `\nExamples:\n${examples.map((example) => `  lampfield ${example}`).join('\n')}`,
-      )
-    }
+    if (examples.length > 0) parsed.addHelpText('after', examplesText(examples))
     parsed.action(() => execute(command, parsed))
-    if (parent !== program) parent.description(parent.commands.map((one) => one.name()).join(', '))
   }
   for (const [verb, remedy] of Object.entries(otherVerbs)) {
     const refuse = (): never => program.error(`error: unknown command '${verb}': ${remedy}`)
@@ -240,7 +253,11 @@ function createParser(
       .allowExcessArguments()
       .action(refuse)
   }
+
+  for (const command of program.commands) command.helpGroup(headingOf(command.name()))
   return program
+    .commandsGroup(otherHeading)
+    .helpCommand('help [command]', 'Show the help of a command')
 }
 
 /** Returns the parser that a command such as `db get <key>` belongs to, and its usage there. */
@@ -248,13 +265,16 @@ function placeOf(program: Parser, usage: string): { parent: Parser; own: string 
   const [, group, own = usage] = /^(\w+) (\w.*)$/.exec(usage) ?? []
   if (group === undefined) return { parent: program, own }
 
-  const parent = program.commands.find((one) => one.name() === group) ?? program.command(group)
+  const parent =
+    program.commands.find((one) => one.name() === group) ??
+    program.command(group).description(parentSummaries[group] ?? '')
   return { parent, own }
 }
 
 /** The Debian package calls it. */
 const packageCommand: Command = {
   usage: 'package-files',
+  summary: 'Write the files of the Debian package',
   help: 'Writes the files of the Debian package that depend on this machine.',
   options: { '--first': 'also the configuration, unless there is one' },
   run: async ({ options }) => writePackageFiles(options['first'] !== undefined),
@@ -263,6 +283,7 @@ const packageCommand: Command = {
 /** Completion scripts call it. */
 const completeCommand: Command = {
   usage: 'complete <line>',
+  summary: 'Complete a command line',
   help: 'Prints what can stand at the end of a command line.',
   async run({ args: [line = ''], terminal, client }) {
     const words = line.split(/\s+/).slice(1)

@@ -2,6 +2,7 @@
  * The counters and the debug log of the engine. Each failure ends here: an expected one as a debug
  * line with its cause, and a bug as an error with its stack.
  */
+import { isNativeError } from 'node:util/types'
 import { messageOf } from '../model/error.ts'
 import type { Clock, Log } from './environment.ts'
 
@@ -94,4 +95,4 @@ export class Telemetry {
 
 /** libp2p and Node.js report a failed operation with errors of many classes, but not with these. */
 export const isBug = (error: unknown): boolean =>
-  error instanceof TypeError || error instanceof ReferenceError
+  isNativeError(error) && ['TypeError', 'ReferenceError'].includes(error.name)

@@ -1,47 +1,10 @@
 /** Decides what an HTTP request over TCP may do. */
 import { createHash, timingSafeEqual } from 'node:crypto'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
-import { invalid, LampfieldError } from '../model/error.ts'
 import { problem } from './app.ts'
 import type { Problem } from './schemas.ts'
 import { unquoted } from './text-file.ts'
-import { readTokenFile } from './token.ts'
-
-/** Where to serve HTTP over TCP. Any host but a loopback address needs one of the token files. */
-export interface HttpOptions {
-  readonly host: string
-  readonly port: number
-  /** The file with the token that can read and write. */
-  readonly tokenFile?: string | undefined
-  /** The file with the token that can only read. */
-  readonly readTokenFile?: string | undefined
-}
-
-export type Access = 'read' | 'write'
-
-/** The token for each kind of access. Without any, every program on this machine can write. */
-export type Tokens = ReadonlyMap<Access, string>
-
-const loopbackPattern = /^(localhost|127(\.\d{1,3}){3}|\[?::1\]?)$/i
-
-export function readTokens(options: HttpOptions): Tokens {
-  const tokens = new Map<Access, string>()
-  if (options.tokenFile !== undefined) tokens.set('write', readTokenFile(options.tokenFile))
-  if (options.readTokenFile !== undefined) tokens.set('read', readTokenFile(options.readTokenFile))
-
-  if (tokens.size === 0 && !loopbackPattern.test(options.host)) {
-    throw invalid(
-      `everyone who reaches ${options.host} could change states over HTTP: give a token with --http-token-file, or serve on 127.0.0.1`,
-    )
-  }
-  if (tokens.has('read') && tokens.get('read') === tokens.get('write')) {
-    throw new LampfieldError(
-      'file-invalid',
-      `the read-only token in ${options.readTokenFile} is also the token that can write: generate another one`,
-    )
-  }
-  return tokens
-}
+import { loopbackPattern, type Access, type Tokens } from './token.ts'
 
 /** Returns the access of a request that is allowed, or the answer that refuses it. */
 export function authorise(request: IncomingMessage, tokens: Tokens): Access | Problem {

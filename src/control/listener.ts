@@ -12,7 +12,10 @@ import { settledOrAborted } from '../cluster/environment.ts'
 import { LampfieldError, type ErrorCode } from '../model/error.ts'
 import { requestMaxBytes } from './app.ts'
 
-const timeouts = { headersTimeout: 5000, requestTimeout: 10_000, connectionsCheckingInterval: 1000 }
+/** A whole request has no time limit, because an import over a WAN link can take minutes. */
+const timeouts = { headersTimeout: 5000, requestTimeout: 0, connectionsCheckingInterval: 1000 }
+/** An upload must advance by this many bytes in each period, so a trickle holds no connection. */
+export const uploadMin = { bytes: 5000, periodMs: 10_000 }
 /** Event streams, and a few more connections for each page, scraper and script. */
 const connectionsMax = 256
 /**
@@ -36,6 +39,7 @@ export class Listener {
       if (response.socket === null) response.once('socket', () => this.#responses.add(response))
       else this.#responses.add(response)
       response.once('close', () => this.#responses.delete(response))
+      closeIfStalled(request, response)
       handle(request, response)
     })
   }
@@ -86,4 +90,28 @@ export class Listener {
   #matching(matches: RequestFilter): ServerResponse[] {
     return [...this.#responses].filter(({ req }) => matches(req))
   }
+}
+
+function closeIfStalled(request: IncomingMessage, response: ServerResponse): void {
+  const { headers, socket } = request
+  const hasBody = Number(headers['content-length']) > 0 || 'transfer-encoding' in headers
+  if (!hasBody) return
+
+  let bytesBefore = socket.bytesRead
+  const timer = setTimeout(() => {
+    if (request.complete || socket.destroyed) return
+
+    if (socket.bytesRead - bytesBefore >= uploadMin.bytes) {
+      bytesBefore = socket.bytesRead
+      timer.refresh()
+      return
+    }
+
+    // The response object belongs to the route, which still waits for the body.
+    if (!response.headersSent) {
+      socket.write('HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\r\n')
+    }
+    socket.destroy()
+  }, uploadMin.periodMs).unref()
+  request.once('end', () => clearTimeout(timer))
 }

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
 import type { FastifyRequest } from 'fastify'
-import { invalid } from '../model/error.ts'
+import { invalid, LampfieldError } from '../model/error.ts'
 import type { App } from './routes/route.ts'
 
 /** As in Asterisk, parameters can be in the query or in the body. Routes read both as the query. */
@@ -42,7 +42,8 @@ function charsetOf({ headers }: FastifyRequest): string {
   const [, label] = /;\s*charset="?([^";\s]+)/i.exec(headers['content-type'] ?? '') ?? []
   try {
     return new TextDecoder(label).encoding
-  } catch {
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ERR_ENCODING_NOT_SUPPORTED') throw error
     return 'utf-8'
   }
 }
@@ -52,9 +53,11 @@ function decode(bytes: Buffer, charset: string): string {
   try {
     // Without `stream`, Node.js 20 takes Windows-1252 for Latin-1, which lacks the euro sign.
     return decoder.decode(bytes, { stream: true }) + decoder.decode()
-  } catch {
-    throw invalid(
+  } catch (cause) {
+    throw new LampfieldError(
+      'invalid-argument',
       `the body is not ${decoder.encoding.toUpperCase()}: send UTF-8, or declare its encoding in the header Content-Type, such as "; charset=iso-8859-1"`,
+      { cause },
     )
   }
 }

@@ -47,6 +47,13 @@ export const NodeInfo = shape('NodeInfo', {
   version: text,
   pid: count,
   startedAt: time,
+  joined: Type.Optional(Type.Boolean({ description: 'Whether its initial sync is complete.' })),
+  missing: Type.Optional(
+    Type.Immutable(
+      Type.Array(text, { description: 'Known servers that are down, and not listed as members.' }),
+    ),
+  ),
+  page: Type.Optional(orNull(Type.String({ description: 'Where it serves HTTP over TCP.' }))),
   problems: Type.Immutable(
     Type.Array(text, {
       description: 'What is wrong between this node and its Asterisk, with the remedy.',

@@ -3,14 +3,15 @@ import { chmod, rm } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { pause, systemClock, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
-import { authorise, readTokens, type HttpOptions, type Tokens } from './access.ts'
+import { authorise } from './access.ts'
 import { createApp, isFromDialplan, problemType } from './app.ts'
 import { apiRoot, socketPath } from './client/client.ts'
 import { EventStreams } from './events/streams.ts'
 import { History } from './events/history.ts'
-import { Listener } from './listener.ts'
+import { Listener, uploadMin } from './listener.ts'
 import type { Program } from './routes/route.ts'
 import type { Problem } from './schemas.ts'
+import { readTokens, type HttpOptions, type Tokens } from './token.ts'
 
 export interface ControlOptions extends Program {
   readonly log: Log
@@ -18,7 +19,7 @@ export interface ControlOptions extends Program {
 }
 
 /** When the node stops, readers of event streams have this time to receive the last event. */
-const farewellMs = 100
+const lastEventMs = 100
 
 interface TcpServer {
   readonly listener: Listener
@@ -36,7 +37,7 @@ export class ControlServer {
   readonly #clock: Clock
   readonly #history: History
   readonly #streams: EventStreams
-  #answer: RequestListener = () => {}
+  #handle: RequestListener = () => {}
   #socket: Listener | undefined
   #tcp: TcpServer | undefined
   #refused = 0
@@ -69,6 +70,7 @@ export class ControlServer {
       streams: this.#streams,
       program: this.#options,
       startedAt: new Date(this.#clock.wallMs()).toISOString(),
+      url: () => this.url,
       stats: () => ({
         ...this.#node.stats(),
         ...counts?.(),
@@ -77,13 +79,13 @@ export class ControlServer {
       }),
     }
     const app = await createApp(sources, log)
-    this.#answer = (request, response) => app.routing(request, response)
+    this.#handle = (request, response) => app.routing(request, response)
     // Lamps work without the page, so another program on its port must not stop the node.
     await this.useHttp(http).catch((error: Error) => log.error(error.message))
     try {
       // A process that was killed leaves its socket behind.
       await rm(path, { force: true })
-      this.#socket = await Listener.open(this.#answer, { path }, 'data-directory-unusable')
+      this.#socket = await Listener.open(this.#handle, { path }, 'data-directory-unusable')
       await chmod(path, 0o600)
     } catch (error) {
       await this.stop()
@@ -127,7 +129,7 @@ export class ControlServer {
     }
 
     this.#history.close()
-    if (this.#streams.size > 0) await pause(this.#clock, farewellMs)
+    if (this.#streams.size > 0) await pause(this.#clock, lastEventMs)
     for (const listener of listeners) listener.abort(isEventStream)
 
     this.#socket = undefined
@@ -141,7 +143,7 @@ export class ControlServer {
   async #listenOnTcp(options: HttpOptions, tokens: Tokens): Promise<TcpServer> {
     const { host, port } = options
     const listener = await Listener.open(
-      (request, response) => this.#answerIfAllowed(request, response, tcp.tokens),
+      (request, response) => this.#handleIfAllowed(request, response, tcp.tokens),
       { host, port },
       'address-unusable',
     )
@@ -149,18 +151,24 @@ export class ControlServer {
     return tcp
   }
 
-  #answerIfAllowed(request: IncomingMessage, response: ServerResponse, tokens: Tokens): void {
+  #handleIfAllowed(request: IncomingMessage, response: ServerResponse, tokens: Tokens): void {
     const verdict = authorise(request, tokens)
     if (typeof verdict === 'string') {
       // The page reads this header, and offers no changes to a read-only token.
       response.setHeader('lampfield-access', verdict)
-      this.#answer(request, response)
+      this.#handle(request, response)
       return
     }
 
     this.#refused += 1
     // A client that is still sending an import would see a broken connection, and not the reason.
-    request.resume().once('end', () => refuse(request, response, verdict))
+    // But without a valid token it must not hold the connection for long.
+    const respond = (): void => {
+      clearTimeout(timer)
+      if (!response.headersSent) refuse(request, response, verdict)
+    }
+    const timer = setTimeout(respond, uploadMin.periodMs).unref()
+    request.resume().once('end', respond)
   }
 }
 

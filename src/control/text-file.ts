@@ -51,7 +51,7 @@ export async function readTextStream(
     const parts: Buffer[] = []
     let length = 0
     for await (const part of stream) {
-      parts.push(Buffer.from(part))
+      parts.push(typeof part === 'string' ? Buffer.from(part) : part)
       length += parts.at(-1)!.length
       if (length > max.megabytes * 1e6) break
     }
@@ -101,12 +101,18 @@ function readLimited(path: string): Uint8Array {
   return within(limits, bytes.subarray(0, length))
 }
 
-function within({ megabytes, lines }: typeof limits, read: Uint8Array): Uint8Array {
+function within({ megabytes, lines }: typeof limits, read: Buffer): Uint8Array {
   if (read.length > megabytes * 1e6) {
     throw new Error(`it has more than ${megabytes} MB: see whether the path is right`)
   }
-  const countOf = (end: number): number =>
-    read.reduce((count, byte) => count + Number(byte === end), 0)
+
+  const countOf = (end: number): number => {
+    let count = 0
+    for (let at = read.indexOf(end); at >= 0 && count <= lines; at = read.indexOf(end, at + 1)) {
+      count += 1
+    }
+    return count
+  }
   if (Math.max(countOf(0x0a), countOf(0x0d)) > lines) {
     throw new Error(
       `it has more than ${lines.toLocaleString('en')} lines: see whether the path is right`,
@@ -160,23 +166,35 @@ function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
   return { text, legacyLines: new Set(), overridesUtf8 }
 }
 
+/** How iconv, Python and Windows spell encodings, and the labels that `TextDecoder` knows. */
+const spellings: readonly (readonly [spelling: RegExp, label: string])[] = [
+  [/^(?:iso)?latin([1-69])$/, 'l$1'],
+  [/^(?:iso)?8859(\d+)$/, 'iso-8859-$1'],
+  [/^(?:windows|win|cp)?(125\d|874)$/, 'windows-$1'],
+  [/^utf(8|16[lb]e|16)(?:sig|bom)?$/, 'utf-$1'],
+  [/^(koi8|euc)([a-z]+)$/, '$1-$2'],
+  [/^macroman$/, 'macintosh'],
+]
+
 function decoderOf(encoding: string): TextDecoder {
+  const compact = encoding.toLowerCase().replaceAll(/[\s_-]/g, '')
+  const known = spellings.find(([spelling]) => spelling.test(compact))
   try {
-    return new TextDecoder(encoding)
-  } catch {
-    throw new Error(`"${encoding}" is not an encoding such as windows-1250, iso-8859-2 or utf-8`)
+    return new TextDecoder(known === undefined ? encoding : compact.replace(...known))
+  } catch (cause) {
+    const remedy =
+      'use one such as windows-1250 or iso-8859-2, or convert the file with "iconv -f ENCODING -t utf-8"'
+    throw new Error(`the encoding "${encoding}" is not supported: ${remedy}`, { cause })
   }
 }
 
 function decodeLine(bytes: Uint8Array, onLegacy: () => void): string {
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
-  } catch {
-    onLegacy()
-    // Without `stream`, Node.js 20 takes this encoding for Latin-1, which lacks the euro sign and
-    // typographic quotation marks.
-    return new TextDecoder('windows-1252').decode(bytes, { stream: true })
-  }
+  if (isUtf8(bytes)) return new TextDecoder().decode(bytes)
+
+  onLegacy()
+  // Without `stream`, Node.js 20 takes this encoding for Latin-1, which lacks the euro sign and
+  // typographic quotation marks.
+  return new TextDecoder('windows-1252').decode(bytes, { stream: true })
 }
 
 /** The text between quotation marks, if nothing stands outside them. */

@@ -1,5 +1,5 @@
-/** Reads the token for HTTP. */
-import { LampfieldError } from '../model/error.ts'
+/** Reads the tokens for HTTP. */
+import { invalid, LampfieldError } from '../model/error.ts'
 import { readSecretFile, unquoted } from './text-file.ts'
 
 /**
@@ -7,6 +7,42 @@ import { readSecretFile, unquoted } from './text-file.ts'
  * the head of a request.
  */
 const tokenPattern = /^[\x21-\x7e]{16,512}$/
+
+/** Where to serve HTTP over TCP. Any host but a loopback address needs one of the token files. */
+export interface HttpOptions {
+  readonly host: string
+  readonly port: number
+  /** The file with the token that can read and write. */
+  readonly tokenFile?: string | undefined
+  /** The file with the token that can only read. */
+  readonly readTokenFile?: string | undefined
+}
+
+export type Access = 'read' | 'write'
+
+/** The token for each kind of access. Without any, every program on this machine can write. */
+export type Tokens = ReadonlyMap<Access, string>
+
+export const loopbackPattern = /^(localhost|127(\.\d{1,3}){3}|\[?::1\]?)$/i
+
+export function readTokens(options: HttpOptions): Tokens {
+  const tokens = new Map<Access, string>()
+  if (options.tokenFile !== undefined) tokens.set('write', readTokenFile(options.tokenFile))
+  if (options.readTokenFile !== undefined) tokens.set('read', readTokenFile(options.readTokenFile))
+
+  if (tokens.size === 0 && !loopbackPattern.test(options.host)) {
+    throw invalid(
+      `everyone who reaches ${options.host} could change states over HTTP: give a token with --http-token-file, or serve on 127.0.0.1`,
+    )
+  }
+  if (tokens.has('read') && tokens.get('read') === tokens.get('write')) {
+    throw new LampfieldError(
+      'file-invalid',
+      `the read-only token in ${options.readTokenFile} is also the token that can write: generate another one`,
+    )
+  }
+  return tokens
+}
 
 /** The token for HTTP in a file that other users cannot read. Throws `file-invalid`. */
 export function readTokenFile(file: string): string {

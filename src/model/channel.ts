@@ -200,7 +200,7 @@ function schemaFault(
   value: unknown,
 ): string | undefined {
   const result = validate(value) as { readonly issues?: readonly SchemaIssue[] } | Promise<unknown>
-  if (result instanceof Promise) throw invalid('the schema of a channel must not be asynchronous')
+  if ('then' in result) throw invalid('the schema of a channel must not be asynchronous')
   return result.issues
     ?.map(({ path = [], message }) => [...path.map(nameOf), message].join(': '))
     .join('; ')

@@ -10,17 +10,26 @@ const online = defineChannel({ name: 'online', value: isFiniteNumber, reducer: s
 const node = createNode({ cluster: 'chat', channels: [online] })
 await node.start()
 
-const port = Number(process.env['PORT'] ?? 8080)
-new WebSocketServer({ port }).on('connection', (socket, { url = '' }) => {
+const server = new WebSocketServer({ port: Number(process.env['PORT'] ?? 8080) })
+server.on('connection', (socket, { url = '' }) => {
   const user = url.slice(1)
-  const tell = (): void => socket.send(JSON.stringify(node.list(online).map(({ key }) => key)))
-  const leaving = new AbortController()
-  node.addEventListener('change', tell, { channel: online, signal: leaving.signal })
   // A name can be too long, for example.
   node.set(online, user, (node.own(online, user) ?? 0) + 1).catch(() => socket.close())
+  socket.on('error', console.error)
   socket.on('close', () => {
-    leaving.abort()
     const left = (node.own(online, user) ?? 0) - 1
     void (left > 0 ? node.set(online, user, left) : node.unset(online, user))
   })
 })
+
+// A server that joins brings many changes at once, so one list is sent for all of them.
+let timer: NodeJS.Timeout | undefined
+node.addEventListener('change', () => {
+  timer ??= setTimeout(broadcast, 100)
+})
+
+function broadcast(): void {
+  timer = undefined
+  const users = JSON.stringify(node.list(online).map(({ key }) => key))
+  for (const socket of server.clients) socket.send(users)
+}

@@ -12,7 +12,7 @@ import { durationMs } from '../../src/cli/commands/duration.ts'
 import { clusterKeyText, readClusterKeys } from '../../src/cli/configuration/cluster-key.ts'
 import { readConfiguration } from '../../src/cli/configuration/configuration.ts'
 import { Draft } from '../../src/cli/files/draft.ts'
-import { rowsOf } from '../../src/cli/import/formats.ts'
+import { readRows } from '../../src/cli/import/formats.ts'
 import { lineOf, readInvitation } from '../../src/cli/join/invitation.ts'
 import { readAsteriskConf } from '../../src/cli/setup/inspect/asterisk-conf.ts'
 import { parseEntry } from '../../src/cluster/feed/entry.ts'
@@ -184,7 +184,11 @@ const parsers: Record<string, Parser> = {
     ],
   },
   'import files': {
-    parse: (input) => rowsOf(input.toString()),
+    parse: (input) => {
+      const rows: unknown[] = []
+      readRows(input.toString(), (row) => rows.push(row))
+      return rows
+    },
     samples: [
       'Title\nfamily;key;value;expires\na;1;"x ""y""";2031-12-24 18:00\n',
       '[\n{"key": "a/1", "value": "x\\n", "expiresAt": 1955901600000}\n]',

@@ -1,5 +1,6 @@
 /** The commands that show how a key of any channel gets its state: `explain` and `watch`. */
 import type { ControlClient } from '../../control/client/client.ts'
+import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
 import type { ChangeEvent, EntryEvent, History } from '../../control/schemas.ts'
 import { builtInChannel, builtInNames } from '../../model/built-in-channels.ts'
 import {
@@ -19,6 +20,7 @@ const channelChoices = `${builtInNames.slice(0, -1).join(', ')} or ${builtInName
 export const changeCommands: readonly Command[] = [
   query({
     usage: 'explain <device>',
+    summary: 'Show why a device has its state',
     help: 'Shows why a device has its state: what each server reports, and the rule that decided.',
     options: {
       '--channel <event>': `${channelChoices} (default: the one that has this key)`,
@@ -64,6 +66,7 @@ export const changeCommands: readonly Command[] = [
   }),
   {
     usage: 'watch [pattern]',
+    summary: 'Print state changes as they happen',
     help: 'Shows changes of the cluster state as they happen. When the node stops, it waits until the node is back.',
     options: {
       '--channel <event>': `${channelChoices} (default: all)`,
@@ -97,12 +100,11 @@ export const changeCommands: readonly Command[] = [
 
 /**
  * Devices are named by a driver or a provider, as `PJSIP/100` and `Custom:door` are. A mailbox such
- * as `100@default` has neither, and a shared text such as `desk/104` looks like a device.
+ * as `100@default` has neither, and a shared value such as `desk/104` looks like a device.
  */
 async function channelOf(name: string, client: ControlClient): Promise<string> {
   const isMailbox = /^[^:/]+@[^:/]+$/.test(name)
-  // Nodes before 0.4 have no texts.
-  if (!isMailbox && (await client.value(name).catch(() => undefined)) === undefined) {
+  if (!isMailbox && (await client.value(name).catch(ifUnsubscribed(undefined))) === undefined) {
     return 'device_state'
   }
   const { entries } = await client.explain('device_state', name)

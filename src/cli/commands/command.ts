@@ -6,7 +6,8 @@ import type { Output, Terminal } from '../terminal.ts'
 export interface Command {
   /** As it is typed, such as `mwi get <mailbox>`. */
   readonly usage: string
-  /** Its first sentence is in the list of commands. */
+  /** Its line in the list of commands, which must fit 80 columns. */
+  readonly summary: string
   readonly help: string
   /** Help by flag, such as `--channel <event>`. */
   readonly options?: Readonly<Record<string, string>>
@@ -55,4 +56,10 @@ export function query<Answer>({
       return isWell(answer, options)
     },
   }
+}
+
+/** The same command under a second name. */
+export function alias(usage: string, command: Command): Command {
+  const summary = `The same as "${command.usage.replace(/ [<[].*/, '')}"`
+  return { ...command, usage, summary, help: `${summary}.`, examples: [] }
 }

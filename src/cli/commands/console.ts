@@ -291,7 +291,13 @@ export class Console {
     const isTerminal = stdin.isTTY === true && stdout.isTTY === true
     const completer = async (line: string): Promise<[string[], string]> => {
       const words = line.split(/\s+/)
-      const found = await complete([...commands, ...this.own], words, this.client).catch(() => [])
+      const found = await complete([...commands, ...this.own], words, this.client).catch(
+        (error: unknown) => {
+          // The command itself reports why the node refuses it.
+          if (error instanceof LampfieldError) return []
+          throw error
+        },
+      )
       return [found.length === 1 ? [`${found[0]} `] : found, words.at(-1) ?? '']
     }
     const lines = createInterface({

@@ -1,5 +1,6 @@
 /** The commands for device states and hints. */
 import type { ControlClient } from '../../control/client/client.ts'
+import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
 import { paint, table, timeText, warn } from '../terminal.ts'
 import { query, type Command } from './command.ts'
@@ -8,6 +9,7 @@ import { forOption, ttlOf } from './duration.ts'
 export const deviceCommands: readonly Command[] = [
   query({
     usage: 'devices [pattern]',
+    summary: 'List device states',
     help: 'Lists the cluster state of devices.',
     options: {
       '--server <name>': 'what this server reports. If it is dead: what it reported last',
@@ -37,6 +39,7 @@ export const deviceCommands: readonly Command[] = [
   }),
   query({
     usage: 'get <device>',
+    summary: 'Print the state of a device',
     help: 'Prints the cluster state of a device. It is INVALID if no live server reports the device.',
     examples: ['get Custom:mystate'],
     ask: (client, [device = '']) => client.deviceState(device),
@@ -44,6 +47,7 @@ export const deviceCommands: readonly Command[] = [
   }),
   query({
     usage: 'where <device>',
+    summary: 'List the servers where a phone is reachable',
     help: 'Prints the servers where a phone can be reached now, the best one first. Exits with 1 if there is none. A dialplan asks the same over HTTP.',
     examples: ['where PJSIP/alice'],
     ask: (client, [device = '']) => client.where(device),
@@ -60,6 +64,7 @@ export const deviceCommands: readonly Command[] = [
   }),
   {
     usage: 'set <device> <state>',
+    summary: 'Set the state of a device',
     help: 'Sets the state that this server reports for a device. A Custom: state is kept on disk.',
     options: forOption,
     examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
@@ -74,13 +79,14 @@ export const deviceCommands: readonly Command[] = [
   },
   {
     usage: 'unset <device>',
+    summary: 'Withdraw the state of a device',
     help: 'Withdraws the state that this server reports for a device. States of other servers stay, unless the device is under "latest": then its state is deleted on all servers.',
     examples: ['unset Custom:mystate'],
     async run({ client, args: [device = ''], terminal }) {
       // Only a lasting value has an author. A node need not subscribe to devices.
       const { setBy } = await client
         .explain('device_state', device)
-        .catch(() => ({ setBy: undefined }))
+        .catch(ifUnsubscribed({ setBy: undefined }))
       if (!(await client.unsetDeviceState(device))) {
         terminal.stderr.write(`this server does not report ${device}\n`)
       } else if (setBy !== undefined) terminal.stdout.write(`deleted ${device} on all servers\n`)
@@ -88,6 +94,7 @@ export const deviceCommands: readonly Command[] = [
   },
   query({
     usage: 'hints',
+    summary: 'List hints and their states',
     help: 'Lists extensions with their devices, and what phones show for them.',
     ask: (client) => client.hints(),
     show: (hints, output) =>

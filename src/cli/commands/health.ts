@@ -1,6 +1,7 @@
 /** The commands that show whether the cluster, this node and its bridge work as they should. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
+import { ifNotFound } from '../../control/client/fallbacks.ts'
 import { wholeNumber } from '../configuration/settings.ts'
 import { asteriskStatus, setupAdvice } from '../setup/status.ts'
 import { paint, table } from '../terminal.ts'
@@ -9,6 +10,7 @@ import { query, type Command } from './command.ts'
 export const healthCommands: readonly Command[] = [
   query({
     usage: 'check',
+    summary: 'Compare states with all other servers',
     help: 'Compares the cluster state with all other servers. Exits with 1 if one of them differs, is dead or does not answer, or if there is an alarm.',
     options: { '--others <number>': 'also exit with 1 unless this many other servers agree' },
     examples: ['check --others 2'],
@@ -48,6 +50,7 @@ export const healthCommands: readonly Command[] = [
   }),
   query({
     usage: 'bench',
+    summary: 'Measure the latency to each server',
     help: 'Measures how long a change takes to each connected server. It changes a Custom:lampfield-bench- device of this node, which is gone afterwards.',
     options: { '--changes <number>': 'how many changes (default: 20)' },
     ask: (client, _, { changes = '20' }) => client.roundTrips(wholeNumber(changes, 1, 1000)),
@@ -66,6 +69,7 @@ export const healthCommands: readonly Command[] = [
   }),
   query({
     usage: 'settings',
+    summary: 'List the settings of the running node',
     help: 'Lists the settings of the running node, and where each one comes from.',
     ask: (client) => client.settings(),
     show: (settings, output) =>
@@ -77,6 +81,7 @@ export const healthCommands: readonly Command[] = [
   }),
   query({
     usage: 'asterisk status',
+    summary: 'Show the link to Asterisk',
     help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also reports causes in the configuration of Asterisk.',
     ask: (client, _, options, env) => asteriskStatus(client, options, env),
     show: ({ problems, ...status }, output) =>
@@ -92,11 +97,8 @@ export const healthCommands: readonly Command[] = [
 ]
 
 /** Undefined for a node without a bridge to Asterisk. */
-function bridgeStatus(client: ControlClient): Promise<BridgeStatus | undefined> {
-  return client.asterisk<BridgeStatus>().catch((error: { readonly code?: string }) => {
-    if (error.code === 'not-found') return undefined
-    throw error
-  })
+export function bridgeStatus(client: ControlClient): Promise<BridgeStatus | undefined> {
+  return client.asterisk<BridgeStatus>().catch(ifNotFound(undefined))
 }
 
 /** The last line of a check. */

@@ -18,6 +18,7 @@ export const configFlag = {
 export const installationCommands: readonly Command[] = [
   {
     usage: 'invite',
+    summary: 'Print an invitation for other servers',
     help: 'Prints the invitation with which other servers join this cluster. It contains the cluster key. If there is no key yet, it generates one and restarts the node.',
     options: {
       ...configFlag,
@@ -30,6 +31,7 @@ export const installationCommands: readonly Command[] = [
   },
   {
     usage: 'join [line...]',
+    summary: 'Join a cluster with an invitation',
     help: 'Joins a cluster with the invitation that "lampfield invite" printed. Without an argument it reads the invitation from standard input, where other users cannot see it. It writes the key and the settings, restarts the node, and exits with 1 if it reaches no other server.',
     options: { ...configFlag, '--yes': 'do not ask before leaving a cluster that has another key' },
     examples: ['join', 'join < invitation.txt'],
@@ -37,6 +39,7 @@ export const installationCommands: readonly Command[] = [
   },
   {
     usage: 'keygen <file>',
+    summary: 'Generate a cluster key',
     help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do this automatically.',
     examples: ['keygen /etc/lampfield/cluster.key'],
     async run({ args: [file = ''], terminal }) {
@@ -60,6 +63,7 @@ export const installationCommands: readonly Command[] = [
   },
   {
     usage: 'asterisk setup',
+    summary: 'Connect the local Asterisk to this node',
     help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. If states do not flow, it restores all files. It can run again at any time.',
     options: {
       ...configFlag,
@@ -71,6 +75,7 @@ export const installationCommands: readonly Command[] = [
   },
   {
     usage: 'asterisk config',
+    summary: 'Print the sections for pjsip.conf',
     help: 'Prints the part of pjsip.conf that connects the Asterisk on this machine with its node.',
     options: configFlag,
     examples: ['asterisk config > /etc/asterisk/pjsip_lampfield.conf'],
@@ -82,6 +87,7 @@ export const installationCommands: readonly Command[] = [
   },
   {
     usage: 'systemd',
+    summary: 'Print a systemd unit',
     help: 'Prints a systemd unit that runs the daemon as a service.',
     options: { ...configFlag, '--user <name>': 'the user of the service (default: lampfield)' },
     examples: ['systemd > /etc/systemd/system/lampfield.service'],

@@ -2,24 +2,29 @@
 import { messagesMax, parseMailbox } from '../../model/mailbox.ts'
 import { wholeNumber } from '../configuration/settings.ts'
 import { table } from '../terminal.ts'
-import { query, type Command } from './command.ts'
+import { alias, query, type Command } from './command.ts'
+
+const listMailboxes = query({
+  usage: 'mailboxes',
+  summary: 'List mailboxes and their message counts',
+  help: 'Lists the message counts (MWI) of all mailboxes.',
+  ask: (client) => client.mailboxes(),
+  show: (mailboxes, output) =>
+    mailboxes.length === 0
+      ? 'no server reports a mailbox'
+      : table(output, mailboxes, {
+          MAILBOX: ({ name }) => name,
+          NEW: (box) => box.new_messages,
+          OLD: (box) => box.old_messages,
+        }),
+})
 
 export const mailboxCommands: readonly Command[] = [
-  query({
-    usage: 'mailboxes',
-    help: 'Lists the message counts (MWI) of all mailboxes.',
-    ask: (client) => client.mailboxes(),
-    show: (mailboxes, output) =>
-      mailboxes.length === 0
-        ? 'no server reports a mailbox'
-        : table(output, mailboxes, {
-            MAILBOX: ({ name }) => name,
-            NEW: (box) => box.new_messages,
-            OLD: (box) => box.old_messages,
-          }),
-  }),
+  listMailboxes,
+  alias('mwi list', listMailboxes),
   query({
     usage: 'mwi get <mailbox>',
+    summary: 'Print the message counts of a mailbox',
     help: 'Prints the message counts of a mailbox. Exits with 1 if no live server reports it.',
     examples: ['mwi get 100@default'],
     ask: async (client, [mailbox = '']) => (await client.mailbox(parseMailbox(mailbox))) ?? null,
@@ -31,6 +36,7 @@ export const mailboxCommands: readonly Command[] = [
   }),
   {
     usage: 'mwi set <mailbox> <new> [old]',
+    summary: 'Set the message counts of a mailbox',
     help: 'Sets the numbers of new and old messages that this server reports for a mailbox.',
     examples: ['mwi set 100@default 2 1', 'mwi set 100@default 0'],
     run: ({ client, args: [mailbox = '', newMessages = '', oldMessages = '0'] }) =>
@@ -41,6 +47,7 @@ export const mailboxCommands: readonly Command[] = [
   },
   {
     usage: 'mwi unset <mailbox>',
+    summary: 'Delete the message counts of a mailbox',
     help: 'Deletes the message counts of a mailbox on all servers, whichever server reported them.',
     examples: ['mwi unset 100@default'],
     async run({ client, args: [mailbox = ''], terminal }) {

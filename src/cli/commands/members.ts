@@ -1,4 +1,5 @@
 /** The commands for the servers of the cluster and their channels. */
+import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
 import type { Member } from '../../control/schemas.ts'
 import { durationText, paint, table, type Output } from '../terminal.ts'
 import { query, type Command } from './command.ts'
@@ -6,6 +7,7 @@ import { query, type Command } from './command.ts'
 export const memberCommands: readonly Command[] = [
   query({
     usage: 'members',
+    summary: 'List the servers of the cluster',
     help: 'Lists the servers of the cluster, as this node sees them.',
     ask: (client) => client.members(),
     async show(members, output, client) {
@@ -46,6 +48,7 @@ export const memberCommands: readonly Command[] = [
   }),
   query({
     usage: 'channels',
+    summary: 'List the event channels',
     help: 'Lists the event channels of this node, with the number of servers that publish and subscribe to them.',
     ask: (client) => client.channels(),
     show: (channels, output) =>
@@ -61,12 +64,13 @@ export const memberCommands: readonly Command[] = [
   }),
   {
     usage: 'forget <server>',
+    summary: 'Remove a decommissioned server',
     help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If it returns, it joins as before.',
     examples: ['forget pbx3'],
     async run({ client, args: [server = ''], terminal }) {
       // A node need not subscribe to mailboxes.
       const mailboxes = async (): Promise<string[]> =>
-        (await client.mailboxes().catch(() => [])).map(({ name }) => name)
+        (await client.mailboxes().catch(ifUnsubscribed([]))).map(({ name }) => name)
       const before = await mailboxes()
       if (!(await client.forget(server))) {
         terminal.stderr.write(`there is no server ${server}: "lampfield members" lists them\n`)

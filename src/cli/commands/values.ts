@@ -5,26 +5,31 @@ import { invalid } from '../../model/error.ts'
 import { csvOf } from '../import/csv.ts'
 import { familyHint, readImportFile } from '../import/import-file.ts'
 import { counted, expiryColumn, table, warn, type Output, type Terminal } from '../terminal.ts'
-import { query, type Call, type Command } from './command.ts'
+import { alias, query, type Call, type Command } from './command.ts'
 import { forOption, ttlOf } from './duration.ts'
 
+const listValues = query({
+  usage: 'db show [family]',
+  summary: 'List shared values',
+  help: 'Lists the shared values: strings that all servers store for their dialplans.',
+  examples: ['db show desk'],
+  ask: (client, [family]) => client.values(family),
+  show: (values, output) =>
+    values.length === 0
+      ? 'there is no such value'
+      : table(output, values, {
+          KEY: ({ key }) => key,
+          VALUE: ({ value }) => value,
+          ...expiryColumn(values),
+        }),
+})
+
 export const valueCommands: readonly Command[] = [
-  query({
-    usage: 'db show [family]',
-    help: 'Lists the shared values: strings that all servers store for their dialplans.',
-    examples: ['db show desk'],
-    ask: (client, [family]) => client.values(family),
-    show: (values, output) =>
-      values.length === 0
-        ? 'there is no such value'
-        : table(output, values, {
-            KEY: ({ key }) => key,
-            VALUE: ({ value }) => value,
-            ...expiryColumn(values),
-          }),
-  }),
+  listValues,
+  alias('db list [family]', listValues),
   {
     usage: 'db get <family> <key>',
+    summary: 'Print a shared value',
     help: 'Prints a shared value. Exits with 1 if there is no such key.',
     examples: ['db get desk 104'],
     async run({ client, args, terminal: { stdout, stderr } }) {
@@ -36,6 +41,7 @@ export const valueCommands: readonly Command[] = [
   },
   {
     usage: 'db put <family> <key> <value>',
+    summary: 'Set a shared value',
     help: 'Sets a shared value on all servers. It stays until it is changed, even if this server stops or crashes.',
     options: forOption,
     examples: ['db put desk 104 5001'],
@@ -44,6 +50,7 @@ export const valueCommands: readonly Command[] = [
   },
   {
     usage: 'db del <family> <key>',
+    summary: 'Delete a shared value',
     help: 'Deletes a shared value on all servers.',
     examples: ['db del desk 104'],
     async run({ client, args, terminal }) {
@@ -54,18 +61,21 @@ export const valueCommands: readonly Command[] = [
   },
   {
     usage: 'db deltree <family> [keytree]',
+    summary: 'Delete a family of shared values',
     help: 'Deletes all shared values of a family on all servers. Exits with 1 if there is none.',
     examples: ['db deltree desk', 'db deltree AMPUSER 104'],
     run: ({ client, args, terminal }) => deleteFamily(client, args.join('/'), terminal),
   },
   {
     usage: 'db export [family]',
+    summary: 'Print shared values as CSV',
     help: 'Prints the shared values as CSV, for a backup or a spreadsheet.',
     examples: ['db export > values.csv'],
     run: exportValues,
   },
   {
     usage: 'db import <file> [family]',
+    summary: 'Import shared values from a file',
     help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Without --replace, other keys stay as they are.',
     options: {
       '--replace':

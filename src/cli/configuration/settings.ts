@@ -9,6 +9,7 @@ import type { Address, AsteriskSettings } from '../../asterisk/settings.ts'
 import { parseAddress, parseListen, parsePeer } from '../../cluster/network/address.ts'
 import { logLevels } from '../../cluster/environment.ts'
 import { readSecretFile, unquoted } from '../../control/text-file.ts'
+import type { HttpOptions } from '../../control/token.ts'
 import { eventNames } from '../../model/built-in-channels.ts'
 import { deviceName } from '../../model/device-name.ts'
 import { parseEntityId } from '../../model/entity-id.ts'
@@ -315,6 +316,12 @@ export function bridgeSettings({
   return { ...others, mode: mode === 'observe' ? 'observe' : 'bridge', credentials }
 }
 
+/** Undefined if HTTP over TCP is off. */
+export function httpOptions({ general }: Settings): HttpOptions | undefined {
+  const { http, httpTokenFile: tokenFile, httpReadTokenFile: readTokenFile } = general
+  return http === undefined ? undefined : { ...http, tokenFile, readTokenFile }
+}
+
 function one<Value>(
   placeholder: string,
   usual: string,
@@ -462,9 +469,11 @@ function program(text: string, directory: string): string {
   try {
     accessSync(file, constants.X_OK)
     return file
-  } catch {
-    throw invalid(
+  } catch (cause) {
+    throw new LampfieldError(
+      'invalid-argument',
       `${file} is not a program that this user can run: name one with its whole path and without arguments`,
+      { cause },
     )
   }
 }

@@ -1,8 +1,10 @@
 /** `on_change`: decides for which changes of the cluster state a program runs, and in what order. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import type { Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { eventNames } from '../../model/built-in-channels.ts'
+import { messageOf } from '../../model/error.ts'
 import { matcher } from '../../model/name.ts'
 import type { Settings } from '../configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
@@ -32,6 +34,7 @@ type Phase =
 export class ChangeHook {
   readonly #node: Node
   readonly #runner: HookRunner
+  readonly #log: Log
   /** This file carries the states over a planned restart. */
   readonly #file: string
   /** The next run of each device. Changes that come meanwhile are combined into it. */
@@ -42,7 +45,8 @@ export class ChangeHook {
   #settings: Settings['hooks'] | undefined
   #matches: (key: string) => boolean = () => false
 
-  constructor(node: Node, runner: HookRunner, dataDirectory: string) {
+  constructor(node: Node, runner: HookRunner, dataDirectory: string, log: Log) {
+    this.#log = log
     this.#node = node
     this.#runner = runner
     this.#file = join(dataDirectory, 'hook-states')
@@ -73,8 +77,9 @@ export class ChangeHook {
     try {
       saved = new Map(JSON.parse(readFileSync(this.#file, 'utf8')) as [string, string][])
       rmSync(this.#file)
-    } catch {
-      // The last run had no hook or was of an earlier release, so no change is known.
+    } catch (error) {
+      // There is no file if the last run had no hook or was of an earlier release.
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') this.#warnOfMissedChanges(error)
     }
     this.#phase = { kind: 'resuming', saved }
   }
@@ -83,8 +88,8 @@ export class ChangeHook {
   async catchUp(): Promise<void> {
     try {
       await this.#node.until((node) => node.hasJoined(), { signal: AbortSignal.timeout(joinMaxMs) })
-    } catch {
-      // The time is over, or the node has stopped.
+    } catch (error) {
+      this.#log.debug(`on_change no longer waits for the initial sync: ${messageOf(error)}`)
     }
 
     const saved = this.#phase.kind === 'resuming' ? this.#phase.saved : undefined
@@ -107,9 +112,13 @@ export class ChangeHook {
 
       const seen = this.#phase.kind === 'resuming' ? this.#phase.saved : this.#reportedStates()
       if (seen !== undefined) writeFileSync(this.#file, JSON.stringify([...seen]))
-    } catch {
-      // The next run then misses the changes during this restart.
+    } catch (error) {
+      this.#warnOfMissedChanges(error)
     }
+  }
+
+  #warnOfMissedChanges(error: unknown): void {
+    this.#log.warn(`on_change misses the changes during this restart: ${messageOf(error)}`)
   }
 
   #reportedStates(): States {

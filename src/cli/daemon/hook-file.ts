@@ -3,6 +3,7 @@
  * only reports that the script is.
  */
 import { closeSync, existsSync, openSync, readSync, statSync } from 'node:fs'
+import { isBug } from '../../cluster/telemetry.ts'
 
 /** Linux reads no more of the line that names the interpreter. */
 const lineMaxBytes = 256
@@ -13,7 +14,8 @@ export function hookFault(file: string): string | undefined {
   try {
     if (!statSync(file).isFile()) return 'it is not a file'
     line = firstLine(file)
-  } catch {
+  } catch (error) {
+    if (isBug(error)) throw error
     // A program can be executable without being readable.
     return undefined
   }

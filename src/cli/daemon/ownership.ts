@@ -1,6 +1,7 @@
 /** Explains a start that fails because a run as another user left files in the data directory. */
 import { lstatSync, readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { isBug } from '../../cluster/telemetry.ts'
 import { LampfieldError } from '../../model/error.ts'
 
 /** Returns the error of a start, with `chown` as its remedy if that is the right one. */
@@ -35,7 +36,9 @@ function foreignFile(directory: string, user: number): string | undefined {
 
   try {
     return statSync(directory).uid === user ? search(directory) : undefined
-  } catch {
+  } catch (error) {
+    if (isBug(error)) throw error
+    // The original error of the start is reported instead.
     return undefined
   }
 }

@@ -1,6 +1,7 @@
 /** How long a planned restart of this node takes. The other servers keep its lamps until then. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import type { Log } from '../../cluster/environment.ts'
 
 const leastMs = 5000
 /** A node does not promise more than this. */
@@ -10,9 +11,11 @@ const spare = 2
 
 export class Restart {
   readonly #file: string
+  readonly #log: Log
   #lastMs = 0
 
-  constructor(dataDirectory: string) {
+  constructor(dataDirectory: string, log: Log) {
+    this.#log = log
     this.#file = join(dataDirectory, 'restart')
   }
 
@@ -20,8 +23,9 @@ export class Restart {
   begin(): number {
     try {
       writeFileSync(this.#file, String(Date.now()))
-    } catch {
+    } catch (error) {
       // The next restart is measured from the start of its process.
+      this.#logFailure(error)
     }
     return Math.min(mostMs, Math.max(leastMs, spare * this.#lastMs))
   }
@@ -37,8 +41,8 @@ export class Restart {
     this.#lastMs = passedMs ?? performance.now()
     try {
       rmSync(this.#file)
-    } catch {
-      // No restart had begun.
+    } catch (error) {
+      this.#logFailure(error)
     }
     return passedMs !== undefined
   }
@@ -48,8 +52,15 @@ export class Restart {
     try {
       const passedMs = Date.now() - Number(readFileSync(this.#file, 'utf8'))
       return passedMs >= 0 && passedMs < mostMs ? passedMs : undefined
-    } catch {
+    } catch (error) {
+      this.#logFailure(error)
       return undefined
     }
+  }
+
+  /** A missing file only means that no restart has begun. */
+  #logFailure(error: unknown): void {
+    const { code, message } = error as NodeJS.ErrnoException
+    if (code !== 'ENOENT') this.#log.debug(`the restart cannot be timed: ${message}`)
   }
 }

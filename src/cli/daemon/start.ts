@@ -16,6 +16,7 @@ import { connectionsFact } from '../../control/inspection/connections.ts'
 import type { ControlServer } from '../../control/server.ts'
 import { builtInChannels, builtInNames } from '../../model/built-in-channels.ts'
 import type { ChannelRole } from '../../model/channel.ts'
+import { messageOf } from '../../model/error.ts'
 import {
   faultsError,
   readConfiguration,
@@ -31,12 +32,12 @@ import { HookRunner } from './hook-runner.ts'
 import { createLogger } from './log.ts'
 import { explainOwnership } from './ownership.ts'
 import { Restart } from './restart.ts'
-import { bridgeSettings, type Settings } from '../configuration/settings.ts'
+import { bridgeSettings, httpOptions, type Settings } from '../configuration/settings.ts'
 import { notifySystemd, watchdogMs } from './systemd.ts'
 import { valueText, type Terminal } from '../terminal.ts'
 
-/** After a planned restart, the node meets the others within this time. */
-const meetMaxMs = 1000
+/** After a planned restart, the node reconnects within this time. */
+const reconnectMaxMs = 1000
 
 /** The process exits this long after the signal at the latest. Docker would kill it after 10 s. */
 const stopMaxMs = 9500
@@ -82,13 +83,14 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
     await service.start(stopping.signal)
     keepHeapSmall()
     if (terminal.stdout.isTTY === true) {
-      for (const sentence of nextSteps(configuration, flags, terminal.env)) logger.info(sentence)
+      for (const step of nextSteps(configuration, flags, terminal.env)) logger.info(step)
     }
     if (!stopping.signal.aborted) await once(stopping.signal, 'abort')
   } catch (error) {
     if (!stopping.signal.aborted) {
       throw explained(explainOwnership(error, configuration.settings.general.dataDir))
     }
+    logger.debug(`the start was interrupted: ${messageOf(error)}`)
   } finally {
     // systemd sends SIGUSR2 for a restart.
     await service.stop(stopping.signal.reason === 'SIGUSR2')
@@ -166,8 +168,8 @@ class Service {
         log,
       })
     }
-    this.#changeHook = new ChangeHook(node, this.#hookRunner, general.dataDir)
-    this.#restart = new Restart(general.dataDir)
+    this.#changeHook = new ChangeHook(node, this.#hookRunner, general.dataDir, log)
+    this.#restart = new Restart(general.dataDir, log)
   }
 
   async start(signal: AbortSignal): Promise<void> {
@@ -187,7 +189,9 @@ class Service {
 
     // The page takes the processor for a while. So the others get the states of this node first.
     if (this.#restart.end()) {
-      await node.until(isConnected, { signal: AbortSignal.timeout(meetMaxMs) }).catch(() => {})
+      await node
+        .until(isConnected, { signal: AbortSignal.timeout(reconnectMaxMs) })
+        .catch((error: unknown) => log.debug(`no server has reconnected yet: ${messageOf(error)}`))
     }
     const { ControlServer } = await import('../../control/server.ts')
     const control = new ControlServer(node, {
@@ -220,9 +224,9 @@ class Service {
         `cluster "${node.cluster}" is open: everyone on the network can join and write. Make a key with "lampfield invite"`,
       )
     }
-    notifySystemd('READY=1')
+    notifySystemd('READY=1', log)
     const beatMs = watchdogMs()
-    if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1'), beatMs).unref()
+    if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1', log), beatMs).unref()
   }
 
   #useHooks(settings: Settings['hooks'] | undefined): void {
@@ -328,8 +332,3 @@ function pageAddress(url: string | undefined, addresses: readonly string[]): str
 
 const isConnected = (node: Node): boolean =>
   node.members().some(({ status, connected }) => status === 'alive' && connected)
-
-const httpOptions = ({ general: { http, httpTokenFile, httpReadTokenFile } }: Settings) =>
-  http === undefined
-    ? undefined
-    : { ...http, tokenFile: httpTokenFile, readTokenFile: httpReadTokenFile }

@@ -2,16 +2,16 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
+import type { Log } from '../../cluster/environment.ts'
 
 /**
  * Tells systemd that this process is `READY=1`, or still alive with `WATCHDOG=1`. Node.js has no
  * datagram sockets in the file system, so a program of systemd sends the message.
  */
-export function notifySystemd(message: string): void {
+export function notifySystemd(message: string, log: Log): void {
   if (process.env['NOTIFY_SOCKET'] === undefined) return
-  // If it fails, systemd ends the service after a while and logs the reason.
   spawn('systemd-notify', [message], { stdio: 'ignore' })
-    .on('error', () => {})
+    .on('error', (error) => log.warn(`systemd-notify ${message} failed: ${error.message}`))
     .unref()
 }
 

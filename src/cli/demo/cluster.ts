@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
+import { ifUnreachable } from '../../control/client/fallbacks.ts'
 import type { DeviceState } from '../../model/device-state.ts'
 import { newClusterKey } from '../configuration/cluster-key.ts'
 import { colourOf, durationText, paint, type Output } from '../terminal.ts'
@@ -90,7 +91,7 @@ export class DemoCluster {
     const endMs = performance.now() + measureMaxMs
 
     while (performance.now() < endMs) {
-      const lists = this.servers.map(({ client }) => client.members().catch(() => []))
+      const lists = this.servers.map(({ client }) => client.members().catch(ifUnreachable([])))
       const members = (await Promise.all(lists)).flat()
       if (!members.some(({ status, distance }) => status === 'alive' && distance === 'far')) return
       await setTimeout(pollMs)
@@ -109,7 +110,7 @@ export class DemoCluster {
 
     while (performance.now() < endMs) {
       // A node that starts does not answer yet.
-      const views = await Promise.all(running.map(viewOf)).catch(() => undefined)
+      const views = await Promise.all(running.map(viewOf)).catch(ifUnreachable(undefined))
       const states = views?.map(({ state }) => state)
       const hasLamps = lamps === undefined || isDeepStrictEqual(states, lamps)
       if (views !== undefined && hasLamps && eachSideAgrees(views)) return views

@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto'
 import { setTimeout } from 'node:timers/promises'
 import type { DeviceState } from '../../model/device-state.ts'
+import { LampfieldError } from '../../model/error.ts'
 import type { DemoServer } from './server.ts'
 
 const phonesPerServer = 12
@@ -33,8 +34,9 @@ export async function simulatePhones({ client }: DemoServer, first: number): Pro
       for (const { device, phase } of phones) {
         await client.setDeviceState(device, cycle[phase % cycle.length] ?? 'NOT_INUSE')
       }
-    } catch {
+    } catch (error) {
       // The server was killed, or still starts.
+      if (!(error instanceof LampfieldError)) throw error
     }
     await setTimeout(changeMs)
   }

@@ -26,6 +26,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, dirname, join, resolve } from 'node:path'
+import { isBug } from '../../cluster/telemetry.ts'
 
 /**
  * The content of a file with one character for each byte, since people write names in any encoding.
@@ -254,7 +255,8 @@ function keep(name: string, second: string): void {
   rmSync(second, { force: true })
   try {
     linkSync(name, second)
-  } catch {
+  } catch (error) {
+    if (isBug(error)) throw error
     renameSync(name, second)
   }
 }

@@ -1,6 +1,6 @@
 /** Reads and writes the listing of Asterisk's `database show`. */
 import type { DatabaseValue } from '../../control/schemas.ts'
-import type { Fault, Row } from './row.ts'
+import type { RowHandler } from './row.ts'
 
 const keyColumns = 50
 const separator = /:(?=\s|$)/g
@@ -24,9 +24,8 @@ export const beginsListing = (line: string): boolean =>
  * Reads one listing or several. Asterisk drops lines that its reader does not take within 100 ms,
  * so the values are counted. People also remove lines, so a wrong count is only a warning.
  */
-export function listingRows(lines: readonly string[], firstLine: number): (Row | Fault)[] {
+export function readListing(lines: readonly string[], firstLine: number, onRow: RowHandler): void {
   const remedy = 'Asterisk drops lines that wait in a pipe, so write the listing to a file'
-  const rows: (Row | Fault)[] = []
   let found = 0
 
   for (const [at, text] of lines.entries()) {
@@ -34,24 +33,23 @@ export function listingRows(lines: readonly string[], firstLine: number): (Row |
     const [, stated] = listingEnd.exec(text) ?? []
 
     if (isListedValue(text)) {
-      rows.push({ line, ...splitValue(text.trim()) })
+      onRow({ line, ...splitValue(text.trim()) })
       found += 1
     } else if (stated !== undefined) {
       const fault = `Asterisk found ${stated} results, but the listing has ${found}: ${remedy}`
-      if (Number(stated) !== found) rows.push({ line, fault, isWarning: true })
+      if (Number(stated) !== found) onRow({ line, fault, isWarning: true })
       found = 0
     } else if (text.trim() !== '' && !text.includes('*CLI>')) {
       const fault = 'this is not a line of "database show": write /family/key : value, or remove it'
-      rows.push({ line, fault })
+      onRow({ line, fault })
     }
   }
 
   if (found > 0) {
     const line = firstLine + lines.findLastIndex(isListedValue)
     const fault = `the listing ends without "results found", so it may be cut off: ${remedy}`
-    rows.push({ line, fault, isWarning: true })
+    onRow({ line, fault, isWarning: true })
   }
-  return rows
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Reads and writes shared values as CSV, also after a spreadsheet has saved the file. */
 import { CsvError, parse } from 'csv-parse/sync'
 import type { DatabaseValue } from '../../control/schemas.ts'
-import { fieldOf, rowOf, type Fault, type Field, type Row } from './row.ts'
+import { fieldOf, rowOf, type Fault, type Field, type Row, type RowHandler } from './row.ts'
 
 /** In English, German, French and Spanish. */
 const truthValue = 'true|false|wahr|falsch|vrai|faux|verdadero|falso'
@@ -41,6 +41,10 @@ export function csvOf(values: readonly DatabaseValue[]): string {
   return `\ufeff${['key,value,expires', ...lines].join('\n')}\n`
 }
 
+/** Far above a key and a value, because other columns can have long comments. */
+const rowMaxBytes = 1e6
+const tooLong = `this row has more than ${rowMaxBytes / 1e6} MB: shorten it, or close its quotation marks`
+
 /** The header and the rows are parsed alike. */
 const dialect = { record_delimiter: '\n', trim: true, relax_column_count: true, relax_quotes: true }
 const delimiters = [',', ';', '\t', '|']
@@ -59,6 +63,8 @@ interface Header {
 /** Returns the header that begins at this index of the lines, if there is one. */
 export function headerAt(lines: readonly string[], at: number): Header | undefined {
   const line = lines[at] ?? ''
+  if (line.length > rowMaxBytes) return undefined
+
   const hasOpenQuote = line.split('"').length % 2 === 0
   const text = hasOpenQuote ? lines.slice(at, at + headerMaxLines).join('\n') : line
   if (!/key/i.test(text)) return undefined
@@ -70,46 +76,58 @@ export function headerAt(lines: readonly string[], at: number): Header | undefin
 
 function firstRecord(text: string, delimiter: string): string[] {
   try {
-    return parse(text, { ...dialect, delimiter, to: 1 })[0] ?? []
+    return parse(text.slice(0, rowMaxBytes), { ...dialect, delimiter, to: 1 })[0] ?? []
   } catch (error) {
     if (error instanceof CsvError) return []
     throw error
   }
 }
 
-/** Reads a text that begins with its header. */
-export function csvRows(
-  text: string,
+/** Reads lines that begin with their header. */
+export function readCsv(
+  lines: readonly string[],
   firstLine: number,
   { delimiter, fields }: Header,
-): (Row | Fault)[] {
+  onRow: RowHandler,
+): void {
   const twice = fields.find((field, at) => field !== undefined && fields.indexOf(field) < at)
   if (twice !== undefined) {
-    return [{ line: firstLine, fault: `there are two columns for ${twice}: rename or remove one` }]
+    return onRow({
+      line: firstLine,
+      fault: `there are two columns for ${twice}: rename or remove one`,
+    })
   }
 
-  const rows: (Row | Fault)[] = []
+  // The limit of the parser does not count separators and spaces.
+  const long = lines.findIndex(({ length }) => length > rowMaxBytes)
+  if (long >= 0) return onRow({ line: firstLine + long, fault: tooLong })
+
   let line = firstLine
-  const take = (record: string[]): null => {
+  const onRecord = (record: string[]): null => {
     // Spaces are also dropped inside quotation marks, which a spreadsheet sets around some cells.
     const cells = record.map((cell) => cell.trim())
-    if (line > firstLine && cells.some(Boolean)) rows.push(csvRow(line, fields, cells))
+    if (line > firstLine && cells.some(Boolean)) onRow(csvRow(line, fields, cells))
 
     line += record.join('').split('\n').length
     return null
   }
 
   try {
-    parse(text, { ...dialect, delimiter, on_record: take })
+    parse(lines.join('\n'), {
+      ...dialect,
+      delimiter,
+      max_record_size: rowMaxBytes,
+      on_record: onRecord,
+    })
   } catch (error) {
     if (!(error instanceof CsvError)) throw error
-    rows.push({
+    if (error.code === 'CSV_MAX_RECORD_SIZE') return onRow({ line, fault: tooLong })
+    onRow({
       line,
       fault:
         'the quotation marks do not match: put them around the whole cell, and write each one inside it twice',
     })
   }
-  return rows
 }
 
 function csvRow(line: number, fields: Header['fields'], cells: readonly string[]): Row | Fault {

@@ -5,7 +5,7 @@ import type { DatabaseValue } from '../../control/schemas.ts'
 import { readTextStream, type TextFile } from '../../control/text-file.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { counted, warn, type Terminal } from '../terminal.ts'
-import { rowsOf } from './formats.ts'
+import { readRows } from './formats.ts'
 import type { Fault, Row } from './row.ts'
 
 /** A file with more faults mostly has the same one on each line. */
@@ -30,20 +30,12 @@ export async function readImportFile(
   const file = await readTextStream(stream, name, importLimits, encoding)
   warnOfEncoding(name, file, terminal)
 
-  const rows = rowsOf(file.text)
-  const { values, faults } = checked(rows, family)
+  const { values, faults } = readValues(name, file.text, family)
   const lacksFamily = family !== undefined && values.length === 0
   const refusing = replaces || lacksFamily ? faults : faults.filter(({ isWarning }) => !isWarning)
   if (refusing.length > 0) throw refusal(...faultLines(name, refusing))
 
   if (lacksFamily) throw refusal(`${name} has no value of the family ${family}`)
-  if (values.length > importLimits.values) {
-    throw refusal(`${name} has more than ${counted(importLimits.values, 'value')}: divide the file`)
-  }
-  if (Buffer.byteLength(JSON.stringify({ values })) > importLimits.requestBytes) {
-    const limit = `${importLimits.requestBytes / 1e6} MB`
-    throw refusal(`the values of ${name} take more than ${limit} as JSON: divide the file`)
-  }
 
   for (const line of faultLines(name, faults)) warn(terminal, line)
   return values
@@ -69,20 +61,41 @@ function warnOfEncoding(name: string, file: TextFile, terminal: Terminal): void 
   )
 }
 
-/** Returns the values of a family, each key once, and the faults of the file. */
-function checked(
-  rows: readonly (Row | Fault)[],
+/**
+ * Returns the values of a family, each key once, and the errors of the file. Throws at the first
+ * value beyond a limit.
+ */
+function readValues(
+  name: string,
+  text: string,
   family: string | undefined,
 ): { values: DatabaseValue[]; faults: Fault[] } {
   const byKey = new Map<string, Row>()
   const faults: Fault[] = []
+  let requestBytes = JSON.stringify({ values: [] }).length
 
-  for (const row of rows) {
+  const add = (row: Row): void => {
+    const { line, ...value } = row
+    byKey.set(row.key, row)
+    requestBytes += Buffer.byteLength(`${JSON.stringify(value)},`)
+
+    if (byKey.size > importLimits.values) {
+      throw refusal(
+        `${name}:${line}: there are more than ${counted(importLimits.values, 'value')}: split the file`,
+      )
+    }
+    if (requestBytes > importLimits.requestBytes) {
+      const limit = `${importLimits.requestBytes / 1e6} MB`
+      throw refusal(`${name}:${line}: the values take more than ${limit} as JSON: split the file`)
+    }
+  }
+
+  readRows(text, (row) => {
     if ('fault' in row) {
       faults.push(row)
     } else if (isInFamily(row.key, family)) {
       const first = byKey.get(row.key) ?? row
-      byKey.set(row.key, first)
+      if (first === row) add(row)
 
       const fault = importFault(row) ?? conflictOf(first, row)
       if (fault !== undefined) faults.push({ line: row.line, fault })
@@ -95,7 +108,7 @@ function checked(
       const fault = `the key ${printable(row.key)} is not in the family ${family}, because case and spaces matter: correct or remove it`
       faults.push({ line: row.line, fault, isWarning: true })
     }
-  }
+  })
 
   return { values: Array.from(byKey.values(), ({ line, ...value }) => value), faults }
 }

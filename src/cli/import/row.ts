@@ -17,6 +17,9 @@ export interface Fault {
   readonly isWarning?: boolean
 }
 
+/** Receives each row as soon as it is parsed. It throws to stop the reader. */
+export type RowHandler = (row: Row | Fault) => void
+
 export type Field = 'family' | 'key' | 'value' | 'expires'
 
 /** The field that a column or a property names, in any case and spelling. Others are comments. */

@@ -104,7 +104,8 @@ function withInvitation(before: string, { cluster, peers, latest }: Invitation):
 function hasOtherKeys(file: string, keys: readonly Uint8Array[]): boolean {
   try {
     return !isDeepStrictEqual(readClusterKeys(file), keys)
-  } catch {
+  } catch (error) {
+    if (!(error instanceof LampfieldError)) throw error
     return existsSync(file)
   }
 }

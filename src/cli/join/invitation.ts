@@ -72,8 +72,9 @@ export function readInvitation(text: string): Invitation {
     ) {
       return { cluster, keys, peers, latest }
     }
-  } catch {
-    // It is damaged.
+  } catch (error) {
+    // Its message would quote the secret.
+    if (!(error instanceof SyntaxError || error instanceof TypeError)) throw error
   }
   throw damaged
 }

@@ -7,7 +7,9 @@ import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
 import { isDeepStrictEqual, promisify } from 'node:util'
 import { hostOf, isLoopback, parsePeer, peerText } from '../../cluster/network/address.ts'
+import { isBug } from '../../cluster/telemetry.ts'
 import type { ControlClient } from '../../control/client/client.ts'
+import { ifUnreachable } from '../../control/client/fallbacks.ts'
 import type { Member } from '../../control/schemas.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
 import { readClusterKeys } from '../configuration/cluster-key.ts'
@@ -89,7 +91,7 @@ export async function join(call: Call): Promise<boolean> {
   const isAnother =
     keys?.every((key) => !invitation.keys.some((invited) => isDeepStrictEqual(invited, key))) ===
     true
-  const others = isAnother ? (await client.members().catch(() => [])).filter(isOther) : []
+  const others = isAnother ? (await client.members().catch(ifUnreachable([]))).filter(isOther) : []
   if (
     others.length > 0 &&
     !(await agrees(
@@ -100,7 +102,7 @@ export async function join(call: Call): Promise<boolean> {
     return false
   }
 
-  const running = await client.node().catch(() => undefined)
+  const running = await client.node().catch(ifUnreachable(undefined))
   const changesKey = isAnother || !(running?.keyed ?? keys !== undefined)
   const changesName = (running?.cluster ?? cluster) !== invitation.cluster
   if ((changesKey || changesName) && !(await acceptsMerge(call, invitation))) return false
@@ -208,9 +210,13 @@ async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
   const systemctl = async (...args: readonly string[]): Promise<string> =>
     (await promisify(execFile)('systemctl', args)).stdout
   const service = await systemctl('show', '--property=LoadState,MainPID', 'lampfield').catch(
-    () => '',
+    (error: unknown) => {
+      if (isBug(error)) throw error
+      // This machine does not run systemd.
+      return ''
+    },
   )
-  const running = await client.node().catch(() => undefined)
+  const running = await client.node().catch(ifUnreachable(undefined))
   if (
     running === undefined
       ? !(isUsual(call) && service.includes('LoadState=loaded'))
@@ -227,7 +233,10 @@ async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
   })
   // An older systemd does not wait until the node answers.
   const endMs = Date.now() + meetMs.most
-  while (Date.now() < endMs && (await client.node().catch(() => undefined)) === undefined) {
+  while (
+    Date.now() < endMs &&
+    (await client.node().catch(ifUnreachable(undefined))) === undefined
+  ) {
     await setTimeout(250)
   }
   const node = await client.node()

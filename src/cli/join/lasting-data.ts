@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ControlClient } from '../../control/client/client.ts'
+import { ifUnreachable } from '../../control/client/fallbacks.ts'
 import { counted, shellWord } from '../terminal.ts'
 
 /** Returns undefined if the node brings nothing along. */
@@ -23,7 +24,7 @@ export async function lastingDataWarning(
 }
 
 async function describeData(client: ControlClient, store: string): Promise<string | undefined> {
-  const channels = await client.channels().catch(() => undefined)
+  const channels = await client.channels().catch(ifUnreachable(undefined))
   // Only a running node can count them.
   if (channels === undefined) {
     return existsSync(store) ? 'any lasting values and deletions in its store' : undefined

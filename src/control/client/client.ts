@@ -6,9 +6,10 @@ import { setTimeout } from 'node:timers/promises'
 import type { LogLevel } from '../../cluster/environment.ts'
 import type { DeviceState as State } from '../../model/device-state.ts'
 import { textMaxLength } from '../../model/database.ts'
-import { invalid, LampfieldError, type ErrorCode } from '../../model/error.ts'
+import { invalid, LampfieldError, messageOf, type ErrorCode } from '../../model/error.ts'
 import type { MailboxCounts } from '../../model/mailbox.ts'
 import { nameMaxBytes } from '../../model/name.ts'
+import { ifNotFound } from './fallbacks.ts'
 import { pathOf } from './path.ts'
 import { refusal, requestRemote, unreachable, type RemoteNode } from './remote.ts'
 import type {
@@ -41,17 +42,17 @@ import type {
 export const apiRoot = '/api/v1'
 
 /**
- * Grows when an older command would misread an answer. Every answer has it in the header
+ * Grows when an older command would misread a response. Every response has it in the header
  * `lampfield-api`.
  */
 export const apiVersion = '2'
 
 /** A local node answers within milliseconds. */
-const answerMaxMs = 5000
+const responseMaxMs = 5000
 /** The node waits up to a minute for other members: in a check, and until it has joined. */
 const clusterMaxMs = 65_000
 /**
- * The node waits two seconds for each change of a round trip, and as long for the question before
+ * The node waits two seconds for each change of a round trip, and as long for the request before
  * it.
  */
 const changeMaxMs = 5000
@@ -94,12 +95,13 @@ type ReadEvent = StreamedEvent | SnapshotEvent | ResetEvent | EndEvent
 
 type Query = Readonly<Record<string, string | number | undefined>>
 
-interface Question {
+interface ControlRequest {
   readonly method?: 'GET' | 'PUT' | 'POST' | 'DELETE'
   readonly query?: Query
   /** It is sent as JSON. */
   readonly body?: object
-  readonly waitMs?: number
+  /** The request fails after this time without any data. A slow transfer can take longer. */
+  readonly timeoutMs?: number
 }
 
 /**
@@ -113,33 +115,33 @@ export class ControlClient {
     readonly remote?: RemoteNode,
   ) {}
 
-  node = (): Promise<NodeInfo> => this.#ask('/node')
-  settings = (): Promise<Setting[]> => this.#ask('/settings')
-  stats = (): Promise<Stats> => this.#ask('/stats')
-  members = (): Promise<Member[]> => this.#ask('/members')
-  channels = (): Promise<Channel[]> => this.#ask('/channels')
-  hints = (): Promise<Hint[]> => this.#ask('/hints')
-  check = (): Promise<Check> => this.#askSlow('/check')
+  node = (): Promise<NodeInfo> => this.#request('/node')
+  settings = (): Promise<Setting[]> => this.#request('/settings')
+  stats = (): Promise<Stats> => this.#request('/stats')
+  members = (): Promise<Member[]> => this.#request('/members')
+  channels = (): Promise<Channel[]> => this.#request('/channels')
+  hints = (): Promise<Hint[]> => this.#request('/hints')
+  check = (): Promise<Check> => this.#requestSlow('/check')
   /** The state of the SIP bridge. Rejects with `not-found` in a node without one. */
-  asterisk = <Status>(): Promise<Status> => this.#ask('/asterisk')
+  asterisk = <Status>(): Promise<Status> => this.#request('/asterisk')
 
-  logLevel = (): Promise<LogLevelView> => this.#ask('/logLevel')
+  logLevel = (): Promise<LogLevelView> => this.#request('/logLevel')
   /** Lasts until the node is restarted or reads its configuration again. */
   setLogLevel = (level: LogLevel): Promise<void> =>
-    this.#ask('/logLevel', { method: 'PUT', query: { level } })
+    this.#request('/logLevel', { method: 'PUT', query: { level } })
 
   /** The servers where a device can be reached now, the best one first. */
-  where = (device: string): Promise<Place[]> => this.#ask(`/where/${pathOf(device)}`)
+  where = (device: string): Promise<Place[]> => this.#request(`/where/${pathOf(device)}`)
 
   /** What a server reports, or what it reported last if it is dead. By its name or entity ID. */
   entries = (server: string, pattern?: string): Promise<EntryView[]> =>
-    this.#ask('/entries', { query: { server, pattern } })
+    this.#request('/entries', { query: { server, pattern } })
   /**
    * Drops a server that is dead or has left from the lists of all nodes. False if there is none of
    * this name.
    */
   forget = (server: string): Promise<boolean> =>
-    this.#askSlow(`/members/${pathOf(server)}`, { method: 'DELETE' }).then(
+    this.#requestSlow(`/members/${pathOf(server)}`, { method: 'DELETE' }).then(
       () => true,
       ifNotFound(false),
     )
@@ -149,26 +151,27 @@ export class ControlClient {
    * connected member.
    */
   roundTrips = (changes: number): Promise<RoundTrips> =>
-    this.#ask('/roundTrips', {
+    this.#request('/roundTrips', {
       method: 'POST',
       query: { changes },
-      waitMs: clusterMaxMs + changes * changeMaxMs,
+      timeoutMs: clusterMaxMs + changes * changeMaxMs,
     })
 
   explain = (channel: string, key: string): Promise<Explanation> =>
-    this.#ask(`/explain/${pathOf(key)}`, { query: { channel } })
+    this.#request(`/explain/${pathOf(key)}`, { query: { channel } })
 
   /** What the servers reported for the key since a time. Default: all that the node still knows. */
   history = (channel: string, key: string, since?: Date): Promise<History> =>
-    this.#ask(`/history/${pathOf(key)}`, {
+    this.#request(`/history/${pathOf(key)}`, {
       query: { channel, since: since?.toISOString() },
     })
 
   deviceStates = (pattern?: string): Promise<DeviceState[]> =>
-    this.#ask('/deviceStates', { query: { pattern } })
-  deviceState = (name: string): Promise<DeviceState> => this.#ask(`/deviceStates/${pathOf(name)}`)
+    this.#request('/deviceStates', { query: { pattern } })
+  deviceState = (name: string): Promise<DeviceState> =>
+    this.#request(`/deviceStates/${pathOf(name)}`)
   setDeviceState = (name: string, deviceState: State, ttlMs?: number): Promise<void> =>
-    this.#ask(`/deviceStates/${pathOf(name)}`, {
+    this.#request(`/deviceStates/${pathOf(name)}`, {
       method: 'PUT',
       query: { deviceState, ttlMs },
     })
@@ -177,12 +180,12 @@ export class ControlClient {
     this.#remove(`/deviceStates/${pathOf(name)}`)
 
   values = (family?: string): Promise<DatabaseValue[]> =>
-    this.#askSlow('/db', { query: { family } })
+    this.#requestSlow('/db', { query: { family } })
   /** Undefined if there is no such key. */
   value = (key: string): Promise<DatabaseValue | undefined> =>
-    this.#ask<DatabaseValue>(`/db/${pathOf(key)}`).catch(ifNotFound(undefined))
+    this.#request<DatabaseValue>(`/db/${pathOf(key)}`).catch(ifNotFound(undefined))
   putValue = (key: string, value: string, ttlMs?: number): Promise<void> =>
-    this.#ask(`/db/${pathOf(key)}`, { method: 'PUT', query: { value, ttlMs } })
+    this.#request(`/db/${pathOf(key)}`, { method: 'PUT', query: { value, ttlMs } })
   /** False if there was no such key. */
   deleteValue = (key: string): Promise<boolean> => this.#remove(`/db/${pathOf(key)}`)
   /** Writes nothing if the node refuses one of the values. Resolves with the last progress. */
@@ -200,12 +203,12 @@ export class ControlClient {
   deleteValues = (family: string, onProgress?: (progress: Progress) => void): Promise<Progress> =>
     this.#bulk({ method: 'DELETE', query: { family } }, onProgress)
 
-  mailboxes = (): Promise<Mailbox[]> => this.#ask('/mailboxes')
+  mailboxes = (): Promise<Mailbox[]> => this.#request('/mailboxes')
   /** Undefined if no live server reports the mailbox. */
   mailbox = (name: string): Promise<Mailbox | undefined> =>
-    this.#ask<Mailbox>(`/mailboxes/${pathOf(name)}`).catch(ifNotFound(undefined))
+    this.#request<Mailbox>(`/mailboxes/${pathOf(name)}`).catch(ifNotFound(undefined))
   setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>
-    this.#ask(`/mailboxes/${pathOf(name)}`, {
+    this.#request(`/mailboxes/${pathOf(name)}`, {
       method: 'PUT',
       query: { newMessages, oldMessages },
     })
@@ -268,55 +271,59 @@ export class ControlClient {
     return readEvents(response, signal, onId)
   }
 
-  async #bulk(question: Question, onProgress?: (progress: Progress) => void): Promise<Progress> {
+  async #bulk(
+    options: ControlRequest,
+    onProgress?: (progress: Progress) => void,
+  ): Promise<Progress> {
     // The first request notices soon if the node hangs.
     await this.node()
-    const response = await this.#open('/db', question, AbortSignal.timeout(bulkMaxMs))
+    const response = await this.#open('/db', { ...options, timeoutMs: bulkMaxMs })
     let last: Progress | Problem | undefined
+    let cause: unknown
     try {
       for await (const line of createInterface({ input: response })) {
         last = JSON.parse(line) as Progress | Problem
         if ('done' in last) onProgress?.(last)
       }
-    } catch {
+    } catch (error) {
       // The connection broke. The last line says how far the node got.
+      cause = error
     }
     if (last !== undefined && 'detail' in last) throw problemError(last)
     if (last !== undefined && last.done === last.total) return last
+
+    const reason = cause === undefined ? '' : ` (${messageOf(cause)})`
     throw new LampfieldError(
       'not-running',
-      'the node stopped answering, and may have changed only some of the values: repeat the command',
+      `the node stopped answering${reason}, and may have changed only some of the values: repeat the command`,
+      { cause },
     )
   }
 
   #remove(path: string): Promise<boolean> {
-    return this.#ask(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
+    return this.#request(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
   }
 
   /** For a request in which the node waits for others. A quick one first notices if it hangs. */
-  async #askSlow<Answer>(path: string, question: Question = {}): Promise<Answer> {
+  async #requestSlow<Result>(path: string, options: ControlRequest = {}): Promise<Result> {
     await this.node()
-    return this.#ask(path, { ...question, waitMs: clusterMaxMs })
+    return this.#request(path, { ...options, timeoutMs: clusterMaxMs })
   }
 
-  async #ask<Answer>(path: string, question: Question = {}): Promise<Answer> {
-    const response = await this.#open(
-      path,
-      question,
-      AbortSignal.timeout(question.waitMs ?? answerMaxMs),
-    )
+  async #request<Result>(path: string, options: ControlRequest = {}): Promise<Result> {
+    const response = await this.#open(path, { timeoutMs: responseMaxMs, ...options })
     const text = await readAll(response).catch((error: NodeJS.ErrnoException) => {
       throw this.#unreachable(error)
     })
-    const answer: unknown = text === '' ? undefined : JSON.parse(text)
-    if ((response.statusCode ?? 500) >= 400) throw problemError(answer as Problem)
-    return answer as Answer
+    const result: unknown = text === '' ? undefined : JSON.parse(text)
+    if ((response.statusCode ?? 500) >= 400) throw problemError(result as Problem)
+    return result as Result
   }
 
   #open(
     path: string,
-    { method = 'GET', query = {}, body }: Question,
-    signal: AbortSignal | undefined,
+    { method = 'GET', query = {}, body, timeoutMs = 0 }: ControlRequest,
+    signal?: AbortSignal,
   ): Promise<IncomingMessage> {
     const search = new URLSearchParams()
     for (const [name, value] of Object.entries(query)) {
@@ -325,36 +332,35 @@ export class ControlClient {
     const target = `${apiRoot}${path}?${search.toString()}`
     const { dataDirectory, remote } = this
     return new Promise((resolve, reject) => {
+      const options = { method, agent: false, signal, timeout: timeoutMs }
       const outgoing =
         remote === undefined
-          ? request({
-              method,
-              path: target,
-              socketPath: socketPath(dataDirectory),
-              agent: false,
-              signal,
-            })
-          : requestRemote(remote, target, { method, agent: false, signal })
+          ? request({ ...options, path: target, socketPath: socketPath(dataDirectory) })
+          : requestRemote(remote, target, options)
+
+      let incoming: IncomingMessage | undefined
+      outgoing.on('timeout', () => (incoming ?? outgoing).destroy(timeoutError(timeoutMs)))
       outgoing.on('error', (error) => reject(this.#unreachable(error)))
       outgoing.on('response', (response) => {
+        incoming = response
         const { statusCode, headers } = response
         // The node refuses a foreign origin or a write with a read-only token before it looks at
         // the path, and says why.
-        const isAnswer =
+        const isFromNode =
           headers['lampfield-api'] === apiVersion ||
           (statusCode === 403 &&
             headers['content-type']?.startsWith('application/problem') === true)
-        if (isAnswer) return resolve(response)
+        if (isFromNode) return resolve(response)
         response.destroy()
-        reject(this.#misfit(response))
+        reject(this.#unexpected(response))
       })
       if (body !== undefined) outgoing.setHeader('content-type', 'application/json')
       outgoing.end(body && JSON.stringify(body))
     })
   }
 
-  /** An answer that does not come from the routes of this version. */
-  #misfit({ statusCode, statusMessage, headers }: IncomingMessage): LampfieldError {
+  /** A response that does not come from the routes of this version. */
+  #unexpected({ statusCode, statusMessage, headers }: IncomingMessage): LampfieldError {
     if (headers['lampfield-api'] !== undefined) return otherVersion(headers)
     if (statusCode === 414 || statusCode === 431) {
       return invalid(`the request is too long for the node: ${lengthLimits}`)
@@ -374,7 +380,7 @@ export class ControlClient {
     if (['ENOENT', 'ENOTDIR', 'ECONNREFUSED', 'ENOTSOCK'].includes(code)) {
       return new LampfieldError(
         'not-running',
-        `no node runs with data directory ${directory}: start one with \`lampfield start\``,
+        `no node runs with data directory ${directory}: start the service with "systemctl start lampfield", or run "lampfield start"`,
         {
           cause,
         },
@@ -387,10 +393,16 @@ export class ControlClient {
         { cause },
       )
     }
-    const reason = code === 'ABORT_ERR' ? 'does not answer' : `cannot be reached: ${cause.message}`
+    const reason =
+      code === 'ETIMEDOUT'
+        ? `does not answer: ${cause.message}`
+        : `cannot be reached: ${cause.message}`
     return new LampfieldError('not-running', `the node in ${directory} ${reason}`, { cause })
   }
 }
+
+const timeoutError = (ms: number): Error =>
+  Object.assign(new Error(`timeout after ${ms / 1000} s without data`), { code: 'ETIMEDOUT' })
 
 function otherVersion(headers: IncomingHttpHeaders): LampfieldError {
   const version = String(headers['lampfield-version'] ?? 'of an unknown version')
@@ -404,13 +416,6 @@ function otherVersion(headers: IncomingHttpHeaders): LampfieldError {
  */
 const problemError = ({ code, detail }: Problem): LampfieldError =>
   new LampfieldError(code as ErrorCode, detail)
-
-const ifNotFound =
-  <Answer>(answer: Answer) =>
-  (error: { readonly code?: string }): Answer => {
-    if (error.code === 'not-found') return answer
-    throw error
-  }
 
 /** The server-sent events of a response. */
 async function* readEvents(

@@ -33,22 +33,22 @@ export function requestRemote(
   return (url.protocol === 'https:' ? requestOverTls : request)(address, { ...options, headers })
 }
 
-/** Why no connection was made. */
-export function unreachable(
-  { url }: RemoteNode,
-  { code, message }: NodeJS.ErrnoException,
-): LampfieldError {
-  const sentences: Readonly<Record<string, string>> = {
-    ABORT_ERR: 'does not answer',
+/** Why the connection failed. */
+export function unreachable({ url }: RemoteNode, cause: NodeJS.ErrnoException): LampfieldError {
+  const { code = '', message } = cause
+  const closed = `closed the connection (${message}): check the network and the log of its node`
+  const reasons: Readonly<Record<string, string>> = {
+    ETIMEDOUT: `does not answer: ${message}`,
+    ECONNRESET: closed,
+    EPIPE: closed,
     EPROTO: 'does not answer over TLS: write http:// in place of https://',
   }
-  const sentence =
-    sentences[code ?? ''] ??
-    `cannot be reached (${message}): its node must run there with the setting http`
-  return new LampfieldError('not-running', `${url.origin} ${sentence}`)
+  const reason =
+    reasons[code] ?? `cannot be reached (${message}): its node must run there with the setting http`
+  return new LampfieldError('not-running', `${url.origin} ${reason}`, { cause })
 }
 
-/** An answer that comes from in front of the routes: from a proxy, or from another program. */
+/** A response that comes from in front of the routes: from a proxy, or from another program. */
 export function refusal({ url, token }: RemoteNode, status = 0): LampfieldError {
   const proxy = `the reverse proxy at ${url.origin}`
   switch (status) {
@@ -57,6 +57,11 @@ export function refusal({ url, token }: RemoteNode, status = 0): LampfieldError 
         token === undefined
           ? `${url.origin} asks for a token: give its token file with --token-file`
           : `${url.origin} has another token than this file`,
+      )
+    case 408:
+      return new LampfieldError(
+        'peer-unreachable',
+        `the upload to ${url.origin} stalled and timed out (HTTP 408): check the network, and repeat the command`,
       )
     case 413:
       return invalid(

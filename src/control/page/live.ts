@@ -279,7 +279,9 @@ export class Live {
     const { size } = this.stateOf('shared_db')
     if (size === 0 || performance.now() - this.#expiriesAt < size * expiriesEveryMsPerValue) return
     this.#expiriesAt = performance.now()
-    const values = await ask<DatabaseValue[]>('/db?expiring=true').catch(() => undefined)
+    const values = await ask<DatabaseValue[]>('/db?expiring=true').catch((error: unknown) =>
+      logFailure('the expiry times were not loaded', error),
+    )
     if (values === undefined) return
     this.expiries = new Map(values.map(({ key, expiresAt }) => [key, expiresAt]))
     this.onChange()
@@ -301,7 +303,10 @@ export class Live {
       const lastAt = Date.now() - heardAgoMs
       const entries = await ask<EntryView[]>(
         `/entries?server=${entity}&channel=device_state`,
-      ).catch(() => [])
+      ).catch((error: unknown) => {
+        logFailure('the last known states were not loaded', error)
+        return []
+      })
       this.#lastKnown.set(
         peer,
         new Map(entries.map(({ key, value }) => [key, { value, by: entity, lastAt }])),
@@ -329,7 +334,14 @@ function browserId(): string {
     const known = localStorage.getItem('browser') ?? made
     localStorage.setItem('browser', known)
     return known
-  } catch {
+  } catch (error) {
+    logFailure('the browser refuses its storage', error)
     return made
   }
+}
+
+/** Logs a failure that the page can do without showing. */
+function logFailure(message: string, error: unknown): void {
+  // oxlint-disable-next-line no-console -- A browser has no other log.
+  console.debug(message, error)
 }

@@ -139,6 +139,7 @@ export class BulkWriter {
 
   #inTurn(work: () => Promise<void>): Promise<void> {
     const turn = this.#last.then(work)
+    // The caller gets the error from `turn`.
     this.#last = turn.catch(() => {})
     return turn
   }

@@ -3,7 +3,7 @@ import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import { about, does, notFound, type App, type Sources } from './route.ts'
 
-export function nodeRoutes(app: App, { node, program, startedAt, stats }: Sources): void {
+export function nodeRoutes(app: App, { node, program, startedAt, stats, url }: Sources): void {
   const { dataDirectory, version, settings, logLevel, asterisk } = program
 
   app.get('/node', about('getNode', 'This node', schemas.NodeInfo), () => {
@@ -20,6 +20,9 @@ export function nodeRoutes(app: App, { node, program, startedAt, stats }: Source
       version,
       pid: process.pid,
       startedAt,
+      joined: status === 'running' && node.hasJoined(),
+      missing: status === 'running' ? node.missingServers() : [],
+      page: url() ?? null,
       problems: asterisk?.().problems ?? [],
     }
   })

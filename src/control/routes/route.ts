@@ -50,6 +50,8 @@ export interface Sources {
   /** When the program began to serve, as ISO 8601. */
   readonly startedAt: string
   stats(): schemas.Stats
+  /** The address over TCP, if there is one. */
+  url(): string | undefined
 }
 
 interface Input {

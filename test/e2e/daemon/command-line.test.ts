@@ -137,7 +137,7 @@ describe('the commands of running daemons', () => {
     const candidates = async (line: string): Promise<string[]> =>
       (await cli(['complete', '--', line])).out.trim().split('\n')
     expect(await candidates('lampfield me')).toEqual(['members'])
-    expect(await candidates('lampfield mwi ')).toEqual(['get', 'set', 'unset'])
+    expect(await candidates('lampfield mwi ')).toEqual(['get', 'list', 'set', 'unset'])
     expect(await candidates(`lampfield get --data-dir ${directory}/alpha Custom:n`)).toEqual([
       'Custom:night',
     ])

@@ -38,7 +38,10 @@ async function commandsOf(program: string, words: readonly string[] = []): Promi
   const names = found(help, /^ {2}(?:-\w, )?(--?[a-z][\w-]*)/gm).map((flag) =>
     [...words, flag].join(' '),
   )
-  const [, list = ''] = /^Commands:\n([^]*?)(?:\n\n|$(?![^]))/m.exec(help) ?? []
+  const list = help
+    .split('\n\n')
+    .filter((section) => /^(?!.*Options|Arguments|Examples).*:\n/.test(section))
+    .join('\n')
   for (const word of found(list, /^ {2}([a-z][\w-]*)/gm)) {
     if (word !== 'help') names.push(...(await commandsOf(program, [...words, word])))
   }

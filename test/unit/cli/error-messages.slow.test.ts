@@ -118,7 +118,6 @@ describe('a mistake at the command line', () => {
   })
 
   test.for([
-    ['status', 'lampfield check'],
     ['stop', 'systemctl stop'],
     ['restart', 'systemctl restart'],
     ['db set desk 104 5001', 'db put'],

@@ -1,7 +1,7 @@
 /** What one command writes, another one reads back. */
 import { describe, expect, test } from 'vitest'
 import { csvOf } from '../../../src/cli/import/csv.ts'
-import { rowsOf } from '../../../src/cli/import/formats.ts'
+import { readRows } from '../../../src/cli/import/formats.ts'
 import { lineOf, readInvitation } from '../../../src/cli/join/invitation.ts'
 import { decodeText } from '../../../src/control/text-file.ts'
 import { fc, optional, printable } from '../../support/properties.ts'
@@ -55,8 +55,9 @@ describe('exported values', () => {
   ])('are imported unchanged from %s', ([, write]) => {
     fc.assert(
       fc.property(fc.array(value), (values) => {
-        const rows = rowsOf(decodeText(Buffer.from(write(values))).text)
-        expect(rows.map(({ line, ...row }) => row)).toEqual(values)
+        const rows: unknown[] = []
+        readRows(decodeText(Buffer.from(write(values))).text, ({ line, ...row }) => rows.push(row))
+        expect(rows).toEqual(values)
       }),
     )
   })

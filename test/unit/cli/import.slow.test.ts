@@ -75,13 +75,45 @@ describe('db import of other encodings', () => {
 
   test.for([
     [czech, 'utf-8', 2, 'line 2 is not utf-8'],
-    [czech, 'czech', 2, '"czech" is not an encoding such as windows-1250'],
+    [czech, 'czech', 2, '"czech" is not supported: use one such as windows-1250'],
+    [czech, 'cp850', 2, 'convert the file with "iconv'],
     ['key,value\na/1,Zoë\n', 'cp1250', 0, 'looks like UTF-8'],
   ] as const)('a wrong --encoding is reported (%#)', async ([content, encoding, code, message]) => {
     expect(await imports(content, '--encoding', encoding)).toMatchObject({
       code,
       err: expect.stringContaining(message),
     })
+  })
+})
+
+describe('db import --encoding', () => {
+  test.for(['latin-1', 'Latin_9', 'ISO8859_15', 'win1252', 'CP-1252'])(
+    'accepts the spelling %s',
+    async (name) => {
+      await imports(Buffer.from('key,value\na/1,Zoë\n', 'latin1'), '--encoding', name)
+      expect(shared()).toEqual({ 'a/1': 'Zoë' })
+    },
+  )
+})
+
+describe('db import of an oversized file', () => {
+  test.for([
+    ['one line', 'x'],
+    ['many lines', `${'x'.repeat(99)}\n`],
+  ] as const)('refuses a cell of 45 MB on %s', async ([, filler]) => {
+    const { err } = await imports(`key,value\na/1,"${''.padEnd(45e6, filler)}"\n`)
+    expect(err).toContain(':2: this row has more than 1 MB')
+  })
+
+  test('stops at the first value too many', async () => {
+    const rows = Array.from({ length: 250_005 }, (_, at) => `a/${at},x\n`)
+    const { err } = await imports(`key,value\n${rows.join('')}"broken`)
+    expect(err).toContain(':250002: there are more than 250,000 values')
+  })
+
+  test('looks for the header in the first lines only', async () => {
+    const { err } = await imports(`${'key/1,x\n'.repeat(20_000)}key,value\n`)
+    expect(err).toContain(':1: the format is unknown')
   })
 })
 

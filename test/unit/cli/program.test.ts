@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
+import { commands } from '../../../src/cli/program.ts'
 import { has, makeDirectory } from '../../support/machine.ts'
 import { cli } from '../../support/cli.ts'
 
@@ -46,6 +47,25 @@ describe('config check', () => {
     })
   })
 
+  test.for([
+    [
+      'http = 8090\nhttp_token_file = token\nhttp_read_token_file = token',
+      'also the token that can write',
+    ],
+    [`data_dir = ${'x'.repeat(100)}`, 'too long for a unix socket'],
+    ['data_dir = token', 'is not a directory'],
+    ['listen = 203.0.113.77:4001', 'cannot listen on 203.0.113.77'],
+    ['[asterisk]\nmode = bridge\nfollow = forwarding', 'only with a cluster key'],
+  ] as const)('refuses what a start would refuse or switch off: %j', async ([lines, reason]) => {
+    const file = join(directory, 'lampfield.conf')
+    writeFileSync(join(directory, 'token'), 'a-token-of-enough-characters', { mode: 0o600 })
+    writeFileSync(file, `[general]\n${lines}\n`)
+    expect(await cli(['config', 'check', file])).toMatchObject({
+      code: 1,
+      out: expect.stringContaining(reason),
+    })
+  })
+
   test('accepts the sample', async () => {
     const file = join(directory, 'lampfield.conf')
     writeFileSync(file, (await cli(['config', 'sample'])).out)
@@ -53,6 +73,25 @@ describe('config check', () => {
       code: 0,
       out: `${file} is correct\n`,
     })
+  })
+})
+
+describe('--help', () => {
+  test('groups the commands by task, and ends with three examples', async () => {
+    const { out } = await cli(['--help'])
+    expect(out).toMatch(/\nMonitor and troubleshoot:\n {2}status [^]*\nSet up a server:\n/)
+    expect(out).toMatch(/\nExamples:\n( {2}lampfield .*\n){3}$/)
+  })
+
+  test('has the summary of each command on one line of 80 columns', async () => {
+    for (const { usage, summary } of commands) {
+      const parent = usage.match(/^\w+(?= \w)/) ?? []
+      const lines = (await cli([...parent, '--help'])).out.split('\n')
+      expect(
+        lines.find((line) => line.endsWith(summary)),
+        usage,
+      ).toMatch(/^.{1,80}$/)
+    }
   })
 })
 
@@ -84,7 +123,7 @@ describe('the command line', () => {
     for (const line of ['members', 'set x INUSE', 'watch', 'console', '-rx members']) {
       expect(await cli([...line.split(' '), '--data-dir', directory]), line).toMatchObject({
         code: 1,
-        err: `lampfield: no node runs with data directory ${directory}: start one with \`lampfield start\`\n`,
+        err: `lampfield: no node runs with data directory ${directory}: start the service with "systemctl start lampfield", or run "lampfield start"\n`,
       })
     }
   })

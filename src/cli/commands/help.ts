@@ -1,0 +1,44 @@
+/** The layout of `lampfield --help`. */
+import type { Command } from './command.ts'
+
+/** The first word of each command, by task. */
+const groups: Readonly<Record<string, readonly string[]>> = {
+  'Monitor and troubleshoot:': [
+    'status',
+    'check',
+    'members',
+    'explain',
+    'watch',
+    'channels',
+    'bench',
+  ],
+  'Device states (BLF):': ['devices', 'get', 'set', 'unset', 'where', 'hints'],
+  'Mailboxes (MWI) and shared values:': ['mailboxes', 'mwi', 'db'],
+  'Set up a server:': ['start', 'asterisk', 'config', 'settings', 'systemd'],
+  'Add and remove servers:': ['invite', 'join', 'keygen', 'forget'],
+}
+
+export const otherHeading = 'Other commands:'
+
+/** The summaries of the commands that only have subcommands. */
+export const parentSummaries: Readonly<Record<string, string>> = {
+  mwi: 'Read or change the message counts of a mailbox',
+  db: 'Read, change, import or export shared values',
+  asterisk: 'Connect Asterisk, or show the link to it',
+  config: 'Check the configuration, or print a sample',
+}
+
+export const firstExamples = ['status', 'explain PJSIP/100', 'set Custom:night INUSE']
+
+export const headingOf = (name: string): string =>
+  Object.entries(groups).find(([, names]) => names.includes(name))?.[0] ?? otherHeading
+
+export function inHelpOrder(commands: readonly Command[]): Command[] {
+  const grouped = Object.values(groups)
+    .flat()
+    .flatMap((name) => commands.filter(({ usage }) => usage.split(' ')[0] === name))
+  return [...grouped, ...commands.filter((command) => !grouped.includes(command))]
+}
+
+export const examplesText = (examples: readonly string[]): string =>
+  ['', 'Examples:', ...examples.map((example) => `  lampfield ${example}`)].join('\n')

@@ -1,0 +1,138 @@
+/** The examples with as many users and keys as a real application has. */
+import { once } from 'node:events'
+import { Server } from 'node:http'
+import { Server as TcpServer, type AddressInfo } from 'node:net'
+import { createNode, defineChannel, isFiniteNumber, sumReducer, type Node } from 'lampfield'
+import { afterEach, describe, expect, test, vi } from 'vitest'
+import { WebSocket } from 'ws'
+import { makeDirectory } from '../support/machine.ts'
+import { example, read } from '../support/manual-pages.ts'
+import { lampServer } from './lamp-page.ts'
+import { services } from './own-reducer.ts'
+import { jobs, longestWait, report, summary } from './worker-load.ts'
+
+const directory = makeDirectory()
+const nodes: Node[] = []
+const servers: Server[] = []
+
+// The programs run unchanged, but their nodes and web servers use free ports on loopback.
+vi.mock(import('lampfield'), async (importOriginal) => {
+  const library = await importOriginal()
+  const createLocalNode: typeof createNode = (options) => {
+    const dataDirectory = options?.dataDirectory && directory
+    const node = library.createNode({
+      ...options,
+      dataDirectory,
+      mdns: false,
+      listen: ['127.0.0.1:0'],
+    })
+    nodes.push(node)
+    return node
+  }
+  return { ...library, createNode: createLocalNode }
+})
+Server.prototype.listen = function (this: Server) {
+  servers.push(this)
+  TcpServer.prototype.listen.call(this, { host: '127.0.0.1', port: 0 })
+  return this
+}
+
+afterEach(async () => {
+  for (const server of servers.splice(0)) server.close().closeAllConnections()
+  await Promise.all(nodes.splice(0).map((node) => node.stop()))
+})
+
+const names = (prefix: string, length: number): string[] =>
+  Array.from({ length }, (_, at) => `${prefix}${at}`)
+
+async function serverUrl(): Promise<string> {
+  const server = servers[0]!
+  if (!server.listening) await once(server, 'listening')
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+}
+
+async function request(method: string, path = ''): Promise<string> {
+  return (await fetch(`${await serverUrl()}/${path}`, { method })).text()
+}
+
+describe('the example', () => {
+  test('presence sends few lists when 150 users join 150', async () => {
+    await import('./presence.ts')
+    const url = await serverUrl()
+    const lengths: number[] = []
+    const sockets = names('here', 150).map((user) =>
+      new WebSocket(`${url}/${user}`).on('message', (list: Buffer) =>
+        lengths.push(JSON.parse(list.toString()).length),
+      ),
+    )
+    const socketsShowing = (users: number): number =>
+      lengths.filter((length) => length === users).length
+    await expect.poll(() => socketsShowing(150)).toBe(150)
+
+    const online = defineChannel({ name: 'online', value: isFiniteNumber, reducer: sumReducer })
+    const other = createNode({ cluster: 'chat', channels: [online] })
+    await other.start()
+    await Promise.all(names('there', 150).map((user) => other.set(online, user, 1)))
+    lengths.length = 0
+    other.usePeers(nodes[0]!.addresses())
+
+    await expect.poll(() => socketsShowing(300)).toBeGreaterThanOrEqual(150)
+    expect(lengths.length).toBeLessThan(10 * 150)
+
+    for (const socket of sockets) socket.close()
+    await expect.poll(() => nodes[0]!.list('online').length).toBe(150)
+  })
+
+  test('flags stores 200 flags', async () => {
+    await import('./flags.ts')
+    await Promise.all(names('flag', 200).map((flag) => request('PUT', flag)))
+    expect(nodes[0]!.list('flags')).toHaveLength(200)
+  })
+
+  test('slots gives 200 concurrent requests only its 10 places', async () => {
+    await import('./slots.ts')
+    const responses = await Promise.all(names('', 200).map((path) => request('POST', path)))
+    expect(responses.filter((text) => text === 'no place is free here')).toHaveLength(190)
+  })
+
+  test('lamp-page sends each of 5,000 lamps once', async () => {
+    const node = createNode()
+    await node.start()
+    await Promise.all(
+      names('PJSIP/', 5000).map((device) => node.set('device_state', device, 'INUSE')),
+    )
+    lampServer(node).listen()
+
+    const { body } = await fetch(`${await serverUrl()}/changes`)
+    await node.set('device_state', 'PJSIP/last', 'BUSY')
+    let events = ''
+    for await (const part of body!.pipeThrough(new TextDecoderStream())) {
+      events += part
+      if (events.includes('BUSY')) break
+    }
+    expect(events.match(/INUSE/g)).toHaveLength(5000)
+  })
+
+  test('worker-load and own-reducer handle 1,000 keys', async () => {
+    const node = createNode({ channels: [jobs, longestWait, services] })
+    await node.start()
+    await Promise.all(
+      names('queue', 1000).map((queue) => report(node, queue, { jobs: 1, waitMs: 1 })),
+    )
+    await Promise.all(names('service', 1000).map((name) => node.set(services, name, 'up')))
+
+    expect(summary(node)).toHaveLength(1000)
+    expect(node.list(services).filter(({ value }) => value.state === 'up')).toHaveLength(1000)
+  })
+
+  test('hot-reload starts one node for all reloads', async () => {
+    expect(read('test/examples/hot-reload.ts')).toContain(example('library.md', 'globalThis'))
+
+    const first = await import('./hot-reload.ts')
+    vi.resetModules()
+    const second = await import('./hot-reload.ts')
+
+    expect(second === first).toBe(false)
+    expect(nodes).toHaveLength(1)
+  })
+})

@@ -1,0 +1,104 @@
+import { join } from 'node:path'
+import { describe, expect, test, vi } from 'vitest'
+import { cli, startNode, type CliResult } from '../../support/cli.ts'
+import { makeDirectory } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
+import { ServedNode } from '../../support/served-node.ts'
+
+const directory = makeDirectory()
+const [, ...words] = example('troubleshooting.md', 'lampfield status').trim().split(' ')
+const status = (dataDirectory: string): Promise<CliResult> =>
+  cli([...words, '--data-dir', dataDirectory])
+
+describe('status', () => {
+  test('shows a healthy cluster, also as JSON from another machine', async () => {
+    await using pbx1 = await ServedNode.start('pbx1')
+    await using pbx2 = await ServedNode.start('pbx2', [pbx1])
+    await pbx2.node.set('device_state', 'PJSIP/100', 'INUSE')
+    await pbx2.node.set('device_state', 'PJSIP/101', 'INUSE')
+    await pbx2.node.set('shared_db', 'desk/100', 'Ann')
+
+    await expect
+      .poll(async () => (await status(pbx1.directory)).out.split('\n'))
+      .toEqual([
+        expect.stringMatching(/^Node: +pbx1, Lampfield 0\.0\.1, up for \d/),
+        'Cluster:     control-test, joined',
+        'Cluster key: none ("lampfield invite" generates one)',
+        'Servers:     2 alive',
+        'Asterisk:    not set up ("lampfield asterisk setup" connects it)',
+        'Devices:     2',
+        'Mailboxes:   0',
+        'Values:      1',
+        `Web page:    ${pbx1.url}`,
+        '',
+        'no alarms',
+        '',
+      ])
+
+    const { code, out } = await cli(['status', '--json', '--node', pbx1.url])
+    expect(code).toBe(0)
+    expect(JSON.parse(out)).toMatchObject({ healthy: true, name: 'pbx1', devices: 2, alarms: [] })
+  })
+
+  test('reports a dead server, also after a restart, until it is forgotten', async (t) => {
+    const start = async (name: string, ...flags: string[]) => {
+      const node = await startNode(join(directory, name), ['--name', name, ...flags])
+      t.onTestFinished(() => void node.process.kill('SIGKILL'))
+      return node
+    }
+    const here = join(directory, 'pbx1')
+    const pbx1 = await start('pbx1')
+    const [{ addresses }] = JSON.parse((await cli(['members', '--json', '--data-dir', here])).out)
+    const pbx2 = await start('pbx2', '--peer', addresses[0])
+    await expect
+      .poll(() => cli(['check', '--others', '1', '--data-dir', here]))
+      .toMatchObject({ code: 0 })
+    const dead = {
+      code: 1,
+      out: expect.stringMatching(
+        /1 alive, 1 dead \(pbx2\)[^]*alarm: pbx2 .*"lampfield forget pbx2"/,
+      ),
+    }
+
+    await pbx2.stop('SIGKILL')
+    await expect.poll(() => status(here)).toMatchObject(dead)
+
+    await pbx1.stop()
+    await start('pbx1')
+    expect(await status(here)).toMatchObject(dead)
+
+    await cli(['forget', 'pbx2', '--data-dir', here])
+    await expect.poll(() => status(here)).toMatchObject({ code: 0 })
+  })
+
+  test('reports an unfinished sync and the problems of Asterisk', async () => {
+    await using pbx1 = await ServedNode.start('pbx1', [], {
+      asterisk: () => ({ problems: ['Start Asterisk.'] }),
+    })
+    vi.spyOn(pbx1.node, 'hasJoined').mockReturnValue(false)
+
+    expect(await status(pbx1.directory)).toMatchObject({
+      code: 1,
+      out: expect.stringMatching(/alarm: .* initial sync.*\nalarm: Start Asterisk\.\n2 alarms\n$/),
+    })
+  })
+
+  test('says how to start a node if none runs', async () => {
+    expect(await status(directory)).toEqual({
+      code: 1,
+      out: '',
+      err: expect.stringMatching(/no node runs .*systemctl start lampfield.*lampfield start/),
+    })
+  })
+})
+
+describe('list', () => {
+  test('is another name of mailboxes and db show', async () => {
+    await using served = await ServedNode.start('pbx1')
+    await served.node.set('mwi', '100@default', { newMessages: 2, oldMessages: 1 })
+    await served.node.set('shared_db', 'desk/100', 'Ann')
+
+    expect((await cli(['mwi', 'list', '--node', served.url])).out).toMatch(/100@default +2 +1/)
+    expect((await cli(['db', 'list', 'desk', '--node', served.url])).out).toMatch(/desk\/100 +Ann/)
+  })
+})

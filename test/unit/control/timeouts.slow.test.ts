@@ -1,0 +1,67 @@
+/** HTTP limits silence, and not the duration of a transfer. */
+import { once } from 'node:events'
+import { connect, createServer, type AddressInfo, type Socket } from 'node:net'
+import { pipeline } from 'node:stream'
+import { setTimeout } from 'node:timers/promises'
+import { describe, expect, test, type TestContext } from 'vitest'
+import { cli } from '../../support/cli.ts'
+import { ServedNode } from '../../support/served-node.ts'
+
+const connectTo = ({ url }: ServedNode): Socket => connect(Number(new URL(url).port), '127.0.0.1')
+
+async function listen(t: TestContext, onSocket: (socket: Socket) => void): Promise<string> {
+  const server = createServer(onSocket).listen(0, '127.0.0.1')
+  t.onTestFinished(() => void server.close())
+  await once(server, 'listening')
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`
+}
+
+async function* atOneMegabit(parts: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  for await (const part of parts) {
+    await setTimeout(part.length / 125)
+    yield part
+  }
+}
+
+describe('HTTP', () => {
+  test('imports and exports 40,000 values at 1 Mbit/s', async (t) => {
+    await using served = await ServedNode.start('pbx1')
+    const link = await listen(t, (client) => {
+      const node = connectTo(served)
+      // The commands report a connection that breaks.
+      pipeline(client, atOneMegabit, node, () => {})
+      pipeline(node, atOneMegabit, client, () => {})
+    })
+    const rows = Array.from({ length: 40_000 }, (_, at) => `cidname/${100_000 + at},Jo Smith,\n`)
+    const csv = `key,value,expires\n${rows.join('')}`
+
+    expect(await cli(['db', 'import', '-', '--node', link], csv)).toMatchObject({
+      out: 'imported 40,000 values\n',
+    })
+    expect(await cli(['db', 'export', '--node', link])).toEqual({ code: 0, out: csv, err: '' })
+  })
+
+  test.concurrent.for([
+    ['stalls', 'localhost', 1, 408],
+    ['is forbidden and never ends', 'pbx1.example.com', 100_000, 403],
+  ] as const)('closes an upload that %s', async ([, host, bytes, status]) => {
+    await using served = await ServedNode.start('pbx1')
+    const socket = connectTo(served)
+    const closed = once(socket, 'close')
+    socket.write(
+      `POST /api/v1/db HTTP/1.1\r\nHost: ${host}\r\nContent-Type: application/json\r\nContent-Length: 9000000\r\n\r\n`,
+    )
+    socket.write(' '.repeat(bytes))
+
+    expect(String(await once(socket, 'data'))).toContain(`HTTP/1.1 ${status}`)
+    await closed
+  })
+
+  test.concurrent.for([
+    ['before', ''],
+    ['within', 'HTTP/1.1 200 OK\r\nlampfield-api: 2\r\nContent-Length: 100\r\n\r\n['],
+  ] as const)('reports silence %s a response as a timeout', async ([, sent], t) => {
+    const address = await listen(t, (socket) => socket.resume().write(sent))
+    expect((await cli(['members', '--node', address])).err).toContain('timeout after 5 s')
+  })
+})
