@@ -155,7 +155,7 @@ const otherVerbs = {
  * error.
  */
 export async function run(args: readonly string[], terminal: Terminal): Promise<number> {
-  let isWell = true
+  let isSuccess = true
   const parser = createParser(terminal, async (command, parsed) => {
     const options = parsed.optsWithGlobals<Record<string, string | undefined>>()
     const configuration = readConfiguration(
@@ -184,7 +184,7 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
     if (process.platform === 'win32' && ['start', 'demo'].includes(command.usage)) {
       throw new CommandError('the daemon does not run on Windows: use WSL')
     }
-    isWell = (await command.run(call)) !== false
+    isSuccess = (await command.run(call)) !== false
   })
   try {
     // Administrators of Asterisk are used to "asterisk -rx COMMAND".
@@ -192,7 +192,7 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
     await parser.parseAsync(/^-(r[vx]*|x)$/.test(first) ? ['console', ...others] : args, {
       from: 'user',
     })
-    return isWell ? 0 : 1
+    return isSuccess ? 0 : 1
   } catch (error) {
     // The parser has printed the reason.
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
@@ -284,7 +284,7 @@ const packageCommand: Command = {
 const completeCommand: Command = {
   usage: 'complete <line>',
   summary: 'Complete a command line',
-  help: 'Prints what can stand at the end of a command line.',
+  help: 'Prints the completions of a command line.',
   async run({ args: [line = ''], terminal, client }) {
     const words = line.split(/\s+/).slice(1)
     const directory = words[words.indexOf('--data-dir') + 1]

@@ -116,6 +116,6 @@ export const shellWord = (text: string): string =>
   /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`
 
 /** Prints a warning. The command goes on, and its standard output and exit code stay the same. */
-export function warn({ stderr }: Terminal, sentence: string): void {
-  stderr.write(`lampfield: warning: ${sentence}\n`)
+export function warn({ stderr }: Terminal, message: string): void {
+  stderr.write(`lampfield: warning: ${message}\n`)
 }

@@ -125,7 +125,7 @@ export async function settledOrAborted(
 export const logLevels = ['error', 'warn', 'info', 'debug'] as const
 export type LogLevel = (typeof logLevels)[number]
 
-/** Where a node writes what it does. Each message is a sentence; `fields` are printed as JSON. */
+/** Where a node writes what it does. `fields` are printed as JSON. */
 export type Log = Readonly<
   Record<LogLevel, (message: string, fields?: Readonly<Record<string, unknown>>) => void>
 >

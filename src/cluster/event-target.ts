@@ -1,5 +1,5 @@
 /** Typed events, with the interface of `EventTarget`. */
-import { aFunction, aSignal, demand } from '../model/arguments.ts'
+import { aFunction, aSignal, assertKind } from '../model/arguments.ts'
 import { onAbort } from './environment.ts'
 
 /** An event as listeners get it. */
@@ -56,8 +56,8 @@ export class TypedEventTarget<Events extends object> {
     { signal, once = false }: ListenerOptions,
     channel?: string,
   ): void {
-    demand('a listener', listener, aFunction)
-    if (signal) demand('the option signal of addEventListener', signal, aSignal)
+    assertKind('a listener', listener, aFunction)
+    if (signal) assertKind('the option signal of addEventListener', signal, aSignal)
     const known = this.#registrations.get(name) ?? []
     if (
       signal?.aborted === true ||

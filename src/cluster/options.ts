@@ -8,13 +8,13 @@ import {
   aNumber,
   aString,
   checkedOptions,
-  demand,
+  assertKind,
   strings,
   type Kind,
   type Kinds,
 } from '../model/arguments.ts'
 import { builtInChannel, builtInNames } from '../model/built-in-channels.ts'
-import { aChannel, demandReducer } from '../model/channel.ts'
+import { aChannel, requireReducer } from '../model/channel.ts'
 import type { AnyChannel, ChannelReference } from '../model/channel.ts'
 import { parseEntityId } from '../model/entity-id.ts'
 import { invalid } from '../model/error.ts'
@@ -54,7 +54,7 @@ export interface NodeOptions {
   /** The display name. Default: the host name. */
   readonly name?: string
   /**
-   * Where the node keeps its entity ID, persistent entries and the addresses of other nodes.
+   * Where the node saves its entity ID, persistent entries and the addresses of other nodes.
    * Default: it keeps nothing.
    */
   readonly dataDirectory?: string
@@ -67,7 +67,7 @@ export interface NodeOptions {
   readonly latestDevices?: readonly string[]
   /**
    * Addresses to listen on: `10.0.0.7:4001` or multiaddresses. Discovery uses the same network
-   * cards. Default: port 4001 of every card, or a free port if another program has it.
+   * interfaces. Default: port 4001 on all of them, or a free port if another program has it.
    */
   readonly listen?: readonly string[]
   /**
@@ -185,7 +185,7 @@ const channelKinds: Kinds<ChannelOption> = {
 export function readOptions(given: NodeOptions): Settings {
   const options = checkedOptions('createNode', given, kinds)
   // A secret that was not found must not open the cluster.
-  if (given.clusterKey === null) demand('the option clusterKey of createNode', null, aKey)
+  if (given.clusterKey === null) assertKind('the option clusterKey of createNode', null, aKey)
   const {
     cluster = 'lampfield',
     name = hostname(),
@@ -249,7 +249,7 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
   const open = new Map<string, OpenChannel>()
   for (const option of channels) {
     const role = isChannelOption(option) ? option : { channel: option }
-    demand('an item of the option channels', role.channel, aChannel)
+    assertKind('an item of the option channels', role.channel, aChannel)
     const {
       channel: reference,
       publish = true,
@@ -262,14 +262,14 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
     const hasStore = dataDirectory !== undefined || storage !== undefined
     if (isOwnPersistent && !hasStore) {
       process.emitWarning(
-        `the channel ${channel.name} is persistent, but nothing is kept: give createNode a dataDirectory`,
+        `the channel ${channel.name} is persistent, but nothing is saved: give createNode a dataDirectory`,
       )
     }
     open.set(channel.name, {
       channel,
       publish,
       subscribe,
-      rule: channel.rule ?? demandReducer(channel, '').name,
+      rule: channel.rule ?? requireReducer(channel, '').name,
     })
   }
   if (open.size > channelsMax) {

@@ -109,7 +109,7 @@ export type Progress = Static<typeof Progress>
 export const ttlMs = Type.Optional(
   Type.Integer({
     minimum: 1,
-    description: 'It expires after so many milliseconds, unless it is set again.',
+    description: 'It expires after this many milliseconds, unless it is set again.',
   }),
 )
 
@@ -122,7 +122,7 @@ const Alarm = shape('Alarm', {
   kind: text,
   subject: Type.String({ description: 'It tells alarms of one kind apart.' }),
   cause: Type.Optional(
-    Type.String({ description: 'Of the kind `alone`: what keeps the server from the others.' }),
+    Type.String({ description: 'Of the kind `alone`: why the server is isolated.' }),
   ),
   sentence: text,
 })
@@ -282,7 +282,7 @@ export const ChangeEvent = shape('ChangeEvent', {
   key: text,
   before: anything,
   after: anything,
-  by: Type.String({ description: 'The server whose report, arrival or end caused the change.' }),
+  by: Type.String({ description: 'The server whose report, join or failure caused the change.' }),
   byName: text,
 })
 export type ChangeEvent = Static<typeof ChangeEvent>

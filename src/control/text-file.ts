@@ -103,7 +103,7 @@ function readLimited(path: string): Uint8Array {
 
 function within({ megabytes, lines }: typeof limits, read: Buffer): Uint8Array {
   if (read.length > megabytes * 1e6) {
-    throw new Error(`it has more than ${megabytes} MB: see whether the path is right`)
+    throw new Error(`it has more than ${megabytes} MB: check the path`)
   }
 
   const countOf = (end: number): number => {
@@ -114,9 +114,7 @@ function within({ megabytes, lines }: typeof limits, read: Buffer): Uint8Array {
     return count
   }
   if (Math.max(countOf(0x0a), countOf(0x0d)) > lines) {
-    throw new Error(
-      `it has more than ${lines.toLocaleString('en')} lines: see whether the path is right`,
-    )
+    throw new Error(`it has more than ${lines.toLocaleString('en')} lines: check the path`)
   }
   return read
 }
@@ -134,7 +132,7 @@ export function decodeText(bytes: Uint8Array): TextFile {
   const encoding = encodingOf(bytes)
   const legacyLines = new Set<number>()
   let text = new TextDecoder(encoding).decode(bytes)
-  if (text.includes('\0')) throw new Error('it is not a text file: see whether the path is right')
+  if (text.includes('\0')) throw new Error('it is not a text file: check the path')
   // Text that was pasted into an old file can differ from it, so each line is read for itself.
   if (encoding === 'utf-8' && text.includes('\ufffd')) {
     const lines = Buffer.from(bytes).toString('latin1').replaceAll(/\r\n?/g, '\n').split('\n')
@@ -159,7 +157,7 @@ function decodeAs(encoding: string, bytes: Uint8Array): TextFile {
   const text = decoded.replaceAll(/\r\n?/g, '\n')
   const wrong = text.split('\n').findIndex((line) => line.includes('\ufffd'))
   if (wrong >= 0) {
-    throw new Error(`line ${wrong + 1} is not ${decoder.encoding}: name another encoding`)
+    throw new Error(`line ${wrong + 1} is not ${decoder.encoding}: choose another encoding`)
   }
 
   const overridesUtf8 = decoder.encoding !== 'utf-8' && isUtf8(bytes) && !isAscii(bytes)

@@ -40,7 +40,7 @@ export const either = (a: Kind, b: Kind): Kind => ({
  * Throws `invalid-argument` unless the value is of this kind. The message has only its type,
  * because it can be a secret.
  */
-export function demand(what: string, value: unknown, kind: Kind): void {
+export function assertKind(what: string, value: unknown, kind: Kind): void {
   if (!kind.test(value)) throw invalid(`${what} must be ${kind.name}, and is ${typeOf(value)}`)
 }
 
@@ -53,7 +53,7 @@ export function checkedOptions<Options extends object>(
   options: Options,
   kinds: Kinds<Options>,
 ): Options {
-  demand(`the argument of ${call} with its options`, options, anObject)
+  assertKind(`the argument of ${call} with its options`, options, anObject)
   for (const name of Object.keys(options)) {
     if (!Object.hasOwn(kinds, name)) warnOnce(unknownOption(call, name, Object.keys(kinds)))
   }
@@ -66,7 +66,7 @@ export function checkedOptions<Options extends object>(
       kinds[name] === aNumber && typeof given === 'string' && /^\d+$/.test(given)
         ? Number(given)
         : given
-    demand(`the option ${name} of ${call}`, value, kinds[name])
+    assertKind(`the option ${name} of ${call}`, value, kinds[name])
     checked[name] = value as Options[typeof name]
   }
   return checked as Options
@@ -76,10 +76,10 @@ const warnings = new Set<string>()
 const warningsMax = 100
 
 /** For a mistake with which an application still runs. Node.js prints it. */
-export function warnOnce(sentence: string): void {
-  if (warnings.has(sentence) || warnings.size >= warningsMax) return
-  warnings.add(sentence)
-  process.emitWarning(sentence)
+export function warnOnce(message: string): void {
+  if (warnings.has(message) || warnings.size >= warningsMax) return
+  warnings.add(message)
+  process.emitWarning(message)
 }
 
 function typeOf(value: unknown): string {

@@ -4,7 +4,7 @@ import {
   aFunction,
   aString,
   checkedOptions,
-  demand,
+  assertKind,
   either,
   warnOnce,
   type Kind,
@@ -172,7 +172,7 @@ export function defineChannel<Value, Summary = Value>(
 export function defineChannel(definition: ChannelDefinition<unknown>): Channel<unknown> {
   const checked = checkedOptions('defineChannel', definition, definitionKinds)
   const { name, value, reducer = latestReducer() } = checked
-  demand('the name of a channel', name, aString)
+  assertKind('the name of a channel', name, aString)
   if (!/^[a-z][a-z0-9_]{0,31}$/.test(name)) {
     const rule =
       'use up to 32 lower-case letters, digits and underscores, and begin with a letter, as in rate_limit'
@@ -181,7 +181,7 @@ export function defineChannel(definition: ChannelDefinition<unknown>): Channel<u
   if (name === 'device_state' || name === 'mwi') {
     throw invalid(`${name} is a built-in channel: use another name`)
   }
-  demand(`the option value of the channel ${name}`, value, definitionKinds.value)
+  assertKind(`the option value of the channel ${name}`, value, definitionKinds.value)
   if (checked.lasting === true && typeof reducer === 'object' && !('compare' in reducer)) {
     warnOnce(
       `the channel ${name} is lasting, so its reducer ${reducer.name} gets only the newest value of a key and combines nothing: ` +
@@ -268,7 +268,7 @@ export const reducerOf = <Value, Summary>(
  * Returns the reducer of a key, or throws `invalid-argument`. A function that combines entries is
  * easily written in its place.
  */
-export function demandReducer(channel: AnyChannel, key: string): Reducer<unknown> {
+export function requireReducer(channel: AnyChannel, key: string): Reducer<unknown> {
   let cause: unknown
   try {
     const reducer = reducerOf(channel, key)

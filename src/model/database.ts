@@ -15,7 +15,7 @@ export const databaseKeyFault = (key: string): string | undefined =>
 
 /** States what is wrong with a value, or returns undefined. It can be empty. */
 export function databaseTextFault(value: unknown): string | undefined {
-  if (typeof value !== 'string') return 'a value must be text'
+  if (typeof value !== 'string') return 'a value must be a string'
   if (value.length > textMaxLength) return `a value has at most ${textMaxLength} characters`
   return value === ''
     ? undefined

@@ -12,8 +12,8 @@ export type ErrorCode =
   /** The store in the data directory is damaged. It was left as it is. */
   | 'store-damaged'
   /**
-   * The disk did not take an entry. The entry counts in the cluster and is written as soon as the
-   * disk takes it.
+   * An entry could not be saved. It takes effect in the cluster, and is saved as soon as the
+   * disk can be written again.
    */
   | 'not-kept'
   /** An address to listen on is in use, or does not belong to this machine. Nothing changed. */

@@ -115,7 +115,7 @@ function newestBy<Value>(compare: (a: Value, b: Value) => number): Reducer<Value
     explain: (entries) =>
       entries.length === 1
         ? 'Only one server reports it.'
-        : `The newest report counts: that of ${newest(entries).entity}.`,
+        : `The newest report wins: that of ${newest(entries).entity}.`,
   }
 }
 

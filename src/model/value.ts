@@ -49,9 +49,9 @@ export function refusalOf(
   value: unknown,
 ): string | undefined {
   try {
-    return isValue(value) ? undefined : (valueFault?.(value) ?? 'its check refuses it')
+    return isValue(value) ? undefined : (valueFault?.(value) ?? 'its validator refuses it')
   } catch (error) {
-    return `its check throws "${messageOf(error)}"`
+    return `its validator throws "${messageOf(error)}"`
   }
 }
 

@@ -32,7 +32,7 @@ export const changeCommands: readonly Command[] = [
       'explain 100@default',
       'explain desk/104',
     ],
-    async ask(client, [name = ''], { channel: chosen, since }) {
+    async request(client, [name = ''], { channel: chosen, since }) {
       const channel = chosen ?? (await channelOf(name, client))
       // Only the node knows the spellings of a device, so it corrects them.
       const key = builtInChannel(channel)?.parseKey(name, () => true) ?? name

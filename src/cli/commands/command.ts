@@ -24,36 +24,36 @@ export interface Call {
   readonly client: ControlClient
 }
 
-/** A command that prints an answer of the node, for people or with `--json`. */
-interface Query<Answer> extends Omit<Command, 'run'> {
-  readonly ask: (
+/** A command that prints a response of the node, for people or with `--json`. */
+interface Query<Result> extends Omit<Command, 'run'> {
+  readonly request: (
     client: ControlClient,
     args: readonly string[],
     options: Call['options'],
     env: Terminal['env'],
-  ) => Promise<Answer>
-  readonly show: (answer: Answer, output: Output, client: ControlClient) => string | Promise<string>
-  readonly isWell?: (answer: Answer, options: Call['options']) => boolean
+  ) => Promise<Result>
+  readonly show: (result: Result, output: Output, client: ControlClient) => string | Promise<string>
+  readonly isSuccess?: (result: Result, options: Call['options']) => boolean
 }
 
-export function query<Answer>({
-  ask,
+export function query<Result>({
+  request,
   show,
-  isWell = () => true,
+  isSuccess = () => true,
   ...command
-}: Query<Answer>): Command {
+}: Query<Result>): Command {
   return {
     ...command,
     options: { ...command.options, '--json': 'print JSON' },
     async run({ args, options, terminal: { stdout, env }, client }) {
-      const answer = await ask(client, args, options, env)
+      const result = await request(client, args, options, env)
       const text =
         options['json'] === undefined
-          ? await show(answer, stdout, client)
-          : JSON.stringify(answer, undefined, 2)
+          ? await show(result, stdout, client)
+          : JSON.stringify(result, undefined, 2)
 
       stdout.write(`${text}\n`)
-      return isWell(answer, options)
+      return isSuccess(result, options)
     },
   }
 }

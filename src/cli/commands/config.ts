@@ -37,7 +37,7 @@ export const configCommands: readonly Command[] = [
         ...warnings.map((warning) => ({ severity: 'warning', ...warning })),
       ]
       const lines = [
-        ...findingLines(faults, 'fault', (message) => paint(stdout, message, 'red')),
+        ...findingLines(faults, 'error', (message) => paint(stdout, message, 'red')),
         ...findingLines(warnings, 'warning', (message) => paint(stdout, message, 'yellow')),
       ].map((line) => `${line}\n`)
       stdout.write(

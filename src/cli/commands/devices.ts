@@ -15,7 +15,7 @@ export const deviceCommands: readonly Command[] = [
       '--server <name>': 'what this server reports. If it is dead: what it reported last',
     },
     examples: ["devices 'PJSIP/*'", 'devices --server lyon'],
-    ask: (client, [pattern], { server }) =>
+    request: (client, [pattern], { server }) =>
       server === undefined ? client.deviceStates(pattern) : reportedBy(server, pattern, client),
     show(devices: readonly ReportedDevice[], output) {
       const [first] = devices
@@ -42,7 +42,7 @@ export const deviceCommands: readonly Command[] = [
     summary: 'Print the state of a device',
     help: 'Prints the cluster state of a device. It is INVALID if no live server reports the device.',
     examples: ['get Custom:mystate'],
-    ask: (client, [device = '']) => client.deviceState(device),
+    request: (client, [device = '']) => client.deviceState(device),
     show: ({ state }, output) => paint(output, state),
   }),
   query({
@@ -50,7 +50,7 @@ export const deviceCommands: readonly Command[] = [
     summary: 'List the servers where a phone is reachable',
     help: 'Prints the servers where a phone can be reached now, the best one first. Exits with 1 if there is none. A dialplan asks the same over HTTP.',
     examples: ['where PJSIP/alice'],
-    ask: (client, [device = '']) => client.where(device),
+    request: (client, [device = '']) => client.where(device),
     show: (places, output) =>
       places.length === 0
         ? 'no live server can reach this device'
@@ -60,12 +60,12 @@ export const deviceCommands: readonly Command[] = [
             STATE: ({ state }) => state,
             SINCE: ({ since }) => timeText(since),
           }),
-    isWell: (places) => places.length > 0,
+    isSuccess: (places) => places.length > 0,
   }),
   {
     usage: 'set <device> <state>',
     summary: 'Set the state of a device',
-    help: 'Sets the state that this server reports for a device. A Custom: state is kept on disk.',
+    help: 'Sets the state that this server reports for a device. A Custom: state is saved on disk.',
     options: forOption,
     examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
     async run({ client, args: [device = '', state = ''], options, terminal }) {
@@ -96,7 +96,7 @@ export const deviceCommands: readonly Command[] = [
     usage: 'hints',
     summary: 'List hints and their states',
     help: 'Lists extensions with their devices, and what phones show for them.',
-    ask: (client) => client.hints(),
+    request: (client) => client.hints(),
     show: (hints, output) =>
       hints.length === 0
         ? 'there are no hints: "lampfield config sample" shows how to write them'

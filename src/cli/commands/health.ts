@@ -14,7 +14,7 @@ export const healthCommands: readonly Command[] = [
     help: 'Compares the cluster state with all other servers. Exits with 1 if one of them differs, is dead or does not answer, or if there is an alarm.',
     options: { '--others <number>': 'also exit with 1 unless this many other servers agree' },
     examples: ['check --others 2'],
-    async ask(client, _, options, env) {
+    async request(client, _, options, env) {
       const { others = '0' } = options
       const [report, bridge] = await Promise.all([client.check(), bridgeStatus(client)])
       const wanted = wholeNumber(others, 0, 1000)
@@ -46,14 +46,14 @@ export const healthCommands: readonly Command[] = [
           members.map(({ verdict }) => verdict),
         ),
       ].join('\n'),
-    isWell: ({ agreed }) => agreed,
+    isSuccess: ({ agreed }) => agreed,
   }),
   query({
     usage: 'bench',
     summary: 'Measure the latency to each server',
     help: 'Measures how long a change takes to each connected server. It changes a Custom:lampfield-bench- device of this node, which is gone afterwards.',
     options: { '--changes <number>': 'how many changes (default: 20)' },
-    ask: (client, _, { changes = '20' }) => client.roundTrips(wholeNumber(changes, 1, 1000)),
+    request: (client, _, { changes = '20' }) => client.roundTrips(wholeNumber(changes, 1, 1000)),
     show: ({ changes, members }, output) =>
       members.length === 0
         ? 'no other server is connected'
@@ -65,13 +65,14 @@ export const healthCommands: readonly Command[] = [
             'CHANGE P95': ({ changeMs }) => quantile(changeMs, 0.95),
             CONFIRMED: ({ changeMs }) => `${changeMs.length} of ${changes}`,
           }),
-    isWell: ({ changes, members }) => members.every(({ changeMs }) => changeMs.length === changes),
+    isSuccess: ({ changes, members }) =>
+      members.every(({ changeMs }) => changeMs.length === changes),
   }),
   query({
     usage: 'settings',
     summary: 'List the settings of the running node',
     help: 'Lists the settings of the running node, and where each one comes from.',
-    ask: (client) => client.settings(),
+    request: (client) => client.settings(),
     show: (settings, output) =>
       table(output, settings, {
         SETTING: ({ name }) => name,
@@ -83,7 +84,7 @@ export const healthCommands: readonly Command[] = [
     usage: 'asterisk status',
     summary: 'Show the link to Asterisk',
     help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also reports causes in the configuration of Asterisk.',
-    ask: (client, _, options, env) => asteriskStatus(client, options, env),
+    request: (client, _, options, env) => asteriskStatus(client, options, env),
     show: ({ problems, ...status }, output) =>
       [
         ...Object.entries(status).map(
@@ -92,7 +93,7 @@ export const healthCommands: readonly Command[] = [
         ),
         ...problems.map((problem) => paint(output, `problem: ${problem}`, 'red')),
       ].join('\n'),
-    isWell: ({ problems }) => problems.length === 0,
+    isSuccess: ({ problems }) => problems.length === 0,
   }),
 ]
 

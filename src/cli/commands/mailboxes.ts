@@ -8,7 +8,7 @@ const listMailboxes = query({
   usage: 'mailboxes',
   summary: 'List mailboxes and their message counts',
   help: 'Lists the message counts (MWI) of all mailboxes.',
-  ask: (client) => client.mailboxes(),
+  request: (client) => client.mailboxes(),
   show: (mailboxes, output) =>
     mailboxes.length === 0
       ? 'no server reports a mailbox'
@@ -27,12 +27,13 @@ export const mailboxCommands: readonly Command[] = [
     summary: 'Print the message counts of a mailbox',
     help: 'Prints the message counts of a mailbox. Exits with 1 if no live server reports it.',
     examples: ['mwi get 100@default'],
-    ask: async (client, [mailbox = '']) => (await client.mailbox(parseMailbox(mailbox))) ?? null,
+    request: async (client, [mailbox = '']) =>
+      (await client.mailbox(parseMailbox(mailbox))) ?? null,
     show: (found) =>
       found === null
         ? 'no live server reports this mailbox'
         : `${found.new_messages} new, ${found.old_messages} old`,
-    isWell: (found) => found !== null,
+    isSuccess: (found) => found !== null,
   }),
   {
     usage: 'mwi set <mailbox> <new> [old]',

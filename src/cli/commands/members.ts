@@ -9,7 +9,7 @@ export const memberCommands: readonly Command[] = [
     usage: 'members',
     summary: 'List the servers of the cluster',
     help: 'Lists the servers of the cluster, as this node sees them.',
-    ask: (client) => client.members(),
+    request: (client) => client.members(),
     async show(members, output, client) {
       const { keyed, cluster } = await client.node()
       const listing = table(output, members, {
@@ -50,7 +50,7 @@ export const memberCommands: readonly Command[] = [
     usage: 'channels',
     summary: 'List the event channels',
     help: 'Lists the event channels of this node, with the number of servers that publish and subscribe to them.',
-    ask: (client) => client.channels(),
+    request: (client) => client.channels(),
     show: (channels, output) =>
       table(output, channels, {
         CHANNEL: ({ channel }) => channel,

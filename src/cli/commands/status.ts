@@ -31,9 +31,9 @@ export const statusCommand: Command = query({
   usage: 'status',
   summary: 'Show this node, its cluster and all alarms',
   help: 'Shows this node, the servers of its cluster, the link to Asterisk, and each alarm with its remedy. Exits with 1 if anything needs attention. It queries only one node: "lampfield check" compares the states of all.',
-  ask: readStatus,
+  request: readStatus,
   show: statusText,
-  isWell: ({ healthy }) => healthy,
+  isSuccess: ({ healthy }) => healthy,
 })
 
 async function readStatus(client: ControlClient): Promise<Status> {

@@ -13,7 +13,7 @@ const listValues = query({
   summary: 'List shared values',
   help: 'Lists the shared values: strings that all servers store for their dialplans.',
   examples: ['db show desk'],
-  ask: (client, [family]) => client.values(family),
+  request: (client, [family]) => client.values(family),
   show: (values, output) =>
     values.length === 0
       ? 'there is no such value'

@@ -35,6 +35,6 @@ export function readClusterKeys(file: string): readonly Uint8Array[] {
   if (keys.length > 0 && keys.length <= keysMax) return keys
   const reason = keys.length === 0 ? 'has no cluster key' : `has more than ${keysMax} cluster keys`
   throw invalid(
-    `${file} ${reason}: copy it from another server of the cluster, or make the first one with "lampfield invite"`,
+    `${file} ${reason}: copy it from another server of the cluster, or generate the first one with "lampfield invite"`,
   )
 }

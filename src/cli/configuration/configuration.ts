@@ -95,13 +95,13 @@ export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configu
   return { settings, views, faults, warnings }
 }
 
-/** So many findings fit on a terminal. */
+/** This many findings fit on a terminal. */
 const findingsMax = 20
 
 /** A line for each of the first findings, and one that counts the others. */
 export function findingLines(
   findings: readonly Finding[],
-  noun: 'fault' | 'warning',
+  noun: 'error' | 'warning',
   paint = (text: string): string => text,
 ): string[] {
   const lines = findings
@@ -113,7 +113,7 @@ export function findingLines(
 
 /** An error that lists the faults. */
 export const faultsError = ({ faults }: Pick<Configuration, 'faults'>): LampfieldError =>
-  new LampfieldError('file-invalid', findingLines(faults, 'fault').join('\n'))
+  new LampfieldError('file-invalid', findingLines(faults, 'error').join('\n'))
 
 function givenFor(
   { section, name, key, flag, variable, usual }: Row,
@@ -209,7 +209,7 @@ function readDialplan(entry: ConfEntry, entries: ConfEntry[], faults: Finding[])
     faults.push({
       source: entry.source,
       sentence:
-        'only hints of single extensions can stand here, such as exten => 1234,hint,PJSIP/alice',
+        'only hints of single extensions are supported here, such as exten => 1234,hint,PJSIP/alice',
     })
   }
 }

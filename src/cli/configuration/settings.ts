@@ -69,13 +69,13 @@ export const table = {
       'DIRECTORY',
       'auto',
       (text, directory) => (text === 'auto' ? defaultDataDirectory() : path(text, directory)),
-      'Where the node keeps its entity ID and persistent states. Each node needs its own. auto is /var/lib/lampfield for root and where it exists, else ~/.local/state/lampfield.',
+      'Where the node saves its entity ID and persistent states. Each node needs its own. auto is /var/lib/lampfield for root and where it exists, else ~/.local/state/lampfield.',
     ),
     listen: words(
       'HOST:PORT',
       'auto',
       parseListen,
-      'Where to listen for other nodes. auto takes port 4001 of every network card, or a free port if another program has it. With the address of one card, discovery uses only that card.',
+      'Where to listen for other nodes. auto takes port 4001 of every network interface, or a free port if another program has it. With the address of one interface, discovery uses only that one.',
     ),
     peer: words(
       'HOST:PORT',
@@ -179,7 +179,7 @@ export const table = {
       'PROGRAM',
       'none',
       unless('none', program),
-      'A program to run when a server dies or returns, and when an alarm begins or ends. Its arguments are the kind, begun or over, the name of the server, and a sentence.',
+      'A program to run when a server dies or returns, and when an alarm begins or ends. Its arguments are the kind, begun or over, the name of the server, and a message.',
     ),
     channel: words(
       'EVENT',
@@ -396,7 +396,7 @@ function word<Word extends string>(...allowed: readonly Word[]): Reader<Word> {
   return (text) => {
     const found = allowed.find((one) => one === text.toLowerCase())
     if (found === undefined) {
-      throw invalid(`"${text}" is not possible here: use ${allowed.join(', ')}`)
+      throw invalid(`"${text}" is not valid here: use ${allowed.join(', ')}`)
     }
     return found
   }
@@ -424,7 +424,7 @@ export function wholeNumber(text: string, least: number, most: number): number {
 
 function shortName(text: string): string {
   const fault = nameFault(text, 64)
-  if (fault !== undefined) throw invalid(`"${text.slice(0, 64)}" is not possible here: ${fault}`)
+  if (fault !== undefined) throw invalid(`"${text.slice(0, 64)}" is not valid here: ${fault}`)
   return text
 }
 
@@ -472,7 +472,7 @@ function program(text: string, directory: string): string {
   } catch (cause) {
     throw new LampfieldError(
       'invalid-argument',
-      `${file} is not a program that this user can run: name one with its whole path and without arguments`,
+      `${file} is not a program that this user can run: give its full path, without arguments`,
       { cause },
     )
   }

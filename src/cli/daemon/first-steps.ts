@@ -13,13 +13,13 @@ import { shellWord } from '../terminal.ts'
 
 const pageAddress = '127.0.0.1:8090'
 
-/** Returns sentences on how to add a second node, and how to open the page. */
+/** Returns messages on how to add a second node, and how to open the page. */
 export function nextSteps(
   { settings: { general, asterisk }, views }: Configuration,
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): string[] {
-  const sentences: string[] = []
+  const messages: string[] = []
 
   // A second node cannot share a port, an entity ID or an Asterisk. With a name, this is one.
   const isFirstNode =
@@ -28,14 +28,14 @@ export function nextSteps(
   if (isFirstNode) {
     const http = general.http === undefined ? undefined : 'none'
     const second = { ...flags, dataDir: `${general.dataDir}-2`, name: 'second', http }
-    sentences.push(`to add a second node, run in another terminal: ${startCommand(second, env)}`)
+    messages.push(`to add a second node, run in another terminal: ${startCommand(second, env)}`)
   }
 
   if (general.http === undefined && flags['name'] === undefined) {
     const command = startCommand({ ...flags, http: pageAddress }, env)
-    sentences.push(`to open the page at http://${pageAddress}/, press Ctrl-C and run: ${command}`)
+    messages.push(`to open the page at http://${pageAddress}/, press Ctrl-C and run: ${command}`)
   }
-  return sentences
+  return messages
 }
 
 /** Adds a command that works to the error of a user who cannot write the service's directory. */

@@ -26,7 +26,7 @@ export function hookFault(file: string): string | undefined {
   if (interpreter === undefined) return undefined
   // Perl accepts a carriage return after its options.
   if (line.endsWith('\r') && !/perl\s+-/.test(line)) {
-    return 'it has Windows line ends (CRLF): save it with LF, or run dos2unix on it'
+    return 'it has Windows line endings (CRLF): save it with LF, or run dos2unix on it'
   }
   const name = Buffer.from(interpreter, 'latin1').toString()
   return existsSync(name)

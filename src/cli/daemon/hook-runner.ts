@@ -60,7 +60,7 @@ export class HookRunner {
   async stop(deadline: AbortSignal): Promise<void> {
     await settledOrAborted(this.#running.values(), deadline)
     for (const kill of this.#running.keys()) {
-      kill.abort(new Error('the stop of the node cut it off'))
+      kill.abort(new Error('it was killed because the node stopped'))
     }
     await Promise.all(this.#running.values())
   }

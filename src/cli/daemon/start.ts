@@ -48,7 +48,7 @@ const graceMs = 5000
 /** A node that stops for good waits at most this long until others have its lasting values. */
 const handOverMs = 3000
 
-/** What takes effect when the configuration is read again. All other settings need a restart. */
+/** What takes effect when the configuration is reloaded. All other settings need a restart. */
 const liveSettings = /^(peer|http|http_(read_)?token_file|page_url|log_level|hints\..*|hooks\..*)$/
 
 /** Runs a node until the process is told to stop. */
@@ -221,7 +221,7 @@ class Service {
     if (control.url !== undefined) log.info(`the page is at ${control.url}`)
     if (!node.keyed) {
       log.warn(
-        `cluster "${node.cluster}" is open: everyone on the network can join and write. Make a key with "lampfield invite"`,
+        `cluster "${node.cluster}" is open: everyone on the network can join and write. Generate a key with "lampfield invite"`,
       )
     }
     notifySystemd('READY=1', log)
@@ -298,12 +298,10 @@ class Service {
       this.#views = views.map((view, at) =>
         liveSettings.test(view.name) ? view : this.#views[at]!,
       )
-      this.#log.info(
-        `the configuration was read again. Changed: ${changed.join(', ') || 'nothing'}`,
-      )
+      this.#log.info(`the configuration was reloaded. Changed: ${changed.join(', ') || 'nothing'}`)
       if (waiting.length > 0) this.#log.warn(`the node must be restarted for ${waiting.join(', ')}`)
     } catch (error) {
-      this.#log.error(`the configuration stays as it was: ${(error as Error).message}`)
+      this.#log.error(`the configuration was not reloaded: ${(error as Error).message}`)
     }
   }
 }

@@ -70,7 +70,7 @@ export class DemoCluster {
     await act()
     const views = await this.#settledViews(lamps)
     if (views === undefined) {
-      output.write(`   ${paint(output, 'this was not seen', 'red')}\n`)
+      output.write(`   ${paint(output, 'this step timed out', 'red')}\n`)
       return false
     }
 

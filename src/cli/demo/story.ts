@@ -46,7 +46,7 @@ export function stepsOf(cluster: DemoCluster) {
       lamps: ['RINGING', 'RINGING'],
     },
     restart: {
-      text: 'pbx1 starts again, with the state that it kept on disk.',
+      text: 'pbx1 starts again, with the state that it saved on disk.',
       act: () => pbx1.start(),
       lamps: ['RINGINUSE', 'RINGINUSE', 'RINGINUSE'],
     },

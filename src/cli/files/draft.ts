@@ -52,7 +52,7 @@ export class Draft {
     return [...this.#changes.values()].filter(isNeeded).sort((a, b) => rankOf(a) - rankOf(b))
   }
 
-  /** A sentence for each change that cannot be made. */
+  /** A message for each change that cannot be made. */
   get obstacles(): string[] {
     return this.changes.flatMap((change) => {
       const refusal = refusalOf(change)

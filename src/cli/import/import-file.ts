@@ -8,7 +8,7 @@ import { counted, warn, type Terminal } from '../terminal.ts'
 import { readRows } from './formats.ts'
 import type { Fault, Row } from './row.ts'
 
-/** A file with more faults mostly has the same one on each line. */
+/** A file with more errors mostly has the same one on each line. */
 const faultsShown = 10
 
 interface ImportOptions {
@@ -41,7 +41,7 @@ export async function readImportFile(
   return values
 }
 
-/** Returns the end of a sentence about a missing family, if these keys have it in another case. */
+/** Returns the end of a message about a missing family, if these keys have it in another case. */
 export function familyHint(family: string, keys: readonly string[]): string {
   const similar = keys.find((key) => isInFamily(key.toLowerCase(), family.toLowerCase()))
   return similar === undefined ? '' : `: case matters, and there is a key ${printable(similar)}`
@@ -123,7 +123,7 @@ function conflictOf(first: Row, later: Row): string | undefined {
 function faultLines(name: string, faults: readonly Fault[]): string[] {
   const lines = faults.slice(0, faultsShown).map(({ line, fault }) => `${name}:${line}: ${fault}`)
   const hidden = faults.length - lines.length
-  return hidden === 0 ? lines : [...lines, `and ${counted(hidden, 'more fault')}`]
+  return hidden === 0 ? lines : [...lines, `and ${counted(hidden, 'more error')}`]
 }
 
 /** Text from a file must not send control sequences to the terminal. */

@@ -17,7 +17,7 @@ export function readJson(text: string, firstLine: number, onRow: RowHandler): vo
   }
 
   const isCutOff = text.trimStart().startsWith('[') && !text.trimEnd().endsWith(']')
-  if (isCutOff) onRow({ line, fault: 'the closing ] is missing: see whether the file is complete' })
+  if (isCutOff) onRow({ line, fault: 'the closing ] is missing: check that the file is complete' })
 }
 
 function jsonRow(line: number, object: string): Row | Fault {

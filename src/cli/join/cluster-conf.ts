@@ -17,7 +17,7 @@ import type { Invitation } from './invitation.ts'
 
 const keyName = 'cluster.key'
 
-/** Writes all files or none. Returns a sentence for each one. */
+/** Writes all files or none. Returns a message for each one. */
 export function writeClusterConf(
   config: string,
   dataDirectory: string,
@@ -52,7 +52,7 @@ export function writeClusterConf(
     if (settings.general.cluster !== cluster) {
       throw invalid(`the name of the cluster cannot be written into ${config}: nothing was changed`)
     }
-    const widened = letPass(dirname(keyFile), owner)
+    const widened = grantAccess(dirname(keyFile), owner)
     draft.commit()
     return [
       `Wrote ${keyFile} and ${config}.`,
@@ -70,9 +70,9 @@ export function writeClusterConf(
 
 /**
  * Lets the user of the node reach the files of a directory, with as few new rights as possible.
- * Returns a sentence if it changed any.
+ * Returns a message if it changed any.
  */
-function letPass(directory: string, user: Pick<Rights, 'uid' | 'gid'>): string[] {
+function grantAccess(directory: string, user: Pick<Rights, 'uid' | 'gid'>): string[] {
   const { uid, gid, mode } = statSync(directory)
   if (user.uid <= 0 || user.uid === uid) return []
 

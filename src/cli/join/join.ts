@@ -30,15 +30,15 @@ const peersMax = 8
 /** Far more than a mail with an invitation. */
 const inputMaxCharacters = 100_000
 /**
- * A reason for standing alone is final only after some time, because a slow link takes long for a
+ * A cause of isolation is final only after some time, because a slow link takes long for a
  * handshake.
  */
-const meetMs = { withReason: 15_000, most: 45_000 }
+const joinMs = { withReason: 15_000, most: 45_000 }
 
 /** Prints the line, and everything else on standard error. */
 export async function invite(call: Call): Promise<boolean> {
   const { options, terminal, client } = call
-  const say = (text: string): void => void terminal.stderr.write(`${text}\n`)
+  const print = (text: string): void => void terminal.stderr.write(`${text}\n`)
   const configuration = readConfiguration(options, terminal.env)
   if (configuration.faults.length > 0) throw faultsError(configuration)
   const named = options['address'] === undefined ? [] : [parsePeer(options['address'])]
@@ -67,14 +67,14 @@ export async function invite(call: Call): Promise<boolean> {
   const invitation = { cluster: node.cluster, keys, peers, latest: listOf('reducers.latest') }
   if (!node.keyed) {
     const warning = `These servers run without a key: ${namesOf(others)}. They share nothing with this one until you run "lampfield join" on each.`
-    if (others.length > 0 && !(await agrees(call, `${warning} Make a key?`))) return false
-    for (const sentence of write(call, { ...invitation, peers: [] })) say(sentence)
-    if (!(await restart(call, invitation))) say('Restart the node now, so that it uses the key.')
+    if (others.length > 0 && !(await confirm(call, `${warning} Generate a key?`))) return false
+    for (const message of write(call, { ...invitation, peers: [] })) print(message)
+    if (!(await restart(call, invitation))) print('Restart the node now, so that it uses the key.')
   }
-  say(
+  print(
     `Run "lampfield join" on each other server, and paste this line. It has the cluster key: keep it secret.`,
   )
-  say(
+  print(
     `They connect to ${peers.join(', ')}. If they reach this server by another address, add it with --address.`,
   )
   terminal.stdout.write(`${lineOf(invitation)}\n`)
@@ -83,7 +83,7 @@ export async function invite(call: Call): Promise<boolean> {
 
 export async function join(call: Call): Promise<boolean> {
   const { args, options, terminal, client } = call
-  const say = (text: string): void => void terminal.stdout.write(`${text}\n`)
+  const print = (text: string): void => void terminal.stdout.write(`${text}\n`)
   const invitation = readInvitation(
     args.length > 0 && args[0] !== '-' ? args.join('') : await readLine(terminal),
   )
@@ -94,7 +94,7 @@ export async function join(call: Call): Promise<boolean> {
   const others = isAnother ? (await client.members().catch(ifUnreachable([]))).filter(isOther) : []
   if (
     others.length > 0 &&
-    !(await agrees(
+    !(await confirm(
       call,
       `This server shares states with ${namesOf(others)} under another key. Leave them?`,
     ))
@@ -107,32 +107,36 @@ export async function join(call: Call): Promise<boolean> {
   const changesName = (running?.cluster ?? cluster) !== invitation.cluster
   if ((changesKey || changesName) && !(await acceptsMerge(call, invitation))) return false
 
-  for (const sentence of write(call, invitation)) say(sentence)
+  for (const message of write(call, invitation)) print(message)
   if (!(await restart(call, invitation))) {
-    say('Restart the node now. "lampfield check" then says whom it met, or why not.')
+    print('Restart the node now. "lampfield check" then shows which servers it reaches.')
     return true
   }
-  const { met, reasons } = await meet(client)
-  if (met.length > 0) {
-    say(`This server has joined the cluster ${invitation.cluster}, and met ${namesOf(met)}.`)
+  const { reached, reasons } = await waitForServers(client)
+  if (reached.length > 0) {
+    print(
+      `This server has joined the cluster ${invitation.cluster}, and reached ${namesOf(reached)}.`,
+    )
   } else {
-    say(`This server has met no other one. It goes on trying ${invitation.peers.join(', ')}.`)
-    for (const reason of reasons) say(reason)
+    print(
+      `This server has reached no other server. It keeps trying ${invitation.peers.join(', ')}.`,
+    )
+    for (const reason of reasons) print(reason)
   }
-  return met.length > 0
+  return reached.length > 0
 }
 
 /** Warns of the data that this node brings along. Only a person at a terminal is asked. */
 async function acceptsMerge(call: Call, { cluster }: Invitation): Promise<boolean> {
-  const warning = await lastingDataWarning(call.client, { cluster, isService: isUsual(call) })
+  const warning = await lastingDataWarning(call.client, { cluster, isService: isService(call) })
   if (warning === undefined) return true
 
   warn(call.terminal, warning)
-  return call.terminal.stdin.isTTY !== true || agrees(call, 'Join with this data?')
+  return call.terminal.stdin.isTTY !== true || confirm(call, 'Join with this data?')
 }
 
 /** Whether the command is about the files of the service. */
-const isUsual = ({ options, terminal }: Call): boolean =>
+const isService = ({ options, terminal }: Call): boolean =>
   options['dataDir'] === undefined && configurationFile(options, terminal.env) === systemConfFile
 
 const isOther = ({ status }: Member): boolean => status === 'alive' || status === 'suspect'
@@ -185,12 +189,12 @@ async function readLine({ stdin, stderr }: Terminal): Promise<string> {
   return text
 }
 
-async function agrees(
+async function confirm(
   { options, terminal: { stdin, stderr } }: Call,
-  question: string,
+  prompt: string,
 ): Promise<boolean> {
   if (options['yes'] !== undefined) return true
-  stderr.write(`${question} [y/n] `)
+  stderr.write(`${prompt} [y/n] `)
   let isYes = false
   if (stdin.readable) {
     const lines = createInterface({ input: stdin })
@@ -200,7 +204,7 @@ async function agrees(
     }
     lines.close()
   }
-  if (!isYes) stderr.write('Nothing was changed. --yes agrees without a question.\n')
+  if (!isYes) stderr.write('Nothing was changed. --yes skips the confirmation.\n')
   return isYes
 }
 
@@ -219,7 +223,7 @@ async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
   const running = await client.node().catch(ifUnreachable(undefined))
   if (
     running === undefined
-      ? !(isUsual(call) && service.includes('LoadState=loaded'))
+      ? !(isService(call) && service.includes('LoadState=loaded'))
       : !service.includes(`MainPID=${running.pid}\n`)
   ) {
     return false
@@ -232,7 +236,7 @@ async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
     )
   })
   // An older systemd does not wait until the node answers.
-  const endMs = Date.now() + meetMs.most
+  const endMs = Date.now() + joinMs.most
   while (
     Date.now() < endMs &&
     (await client.node().catch(ifUnreachable(undefined))) === undefined
@@ -246,19 +250,21 @@ async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
   )
 }
 
-/** Waits until the node has the states of all servers that it hears of, or stands alone. */
-async function meet(client: ControlClient): Promise<{ met: Member[]; reasons: readonly string[] }> {
+/** Waits until the node has the states of all servers that it discovers, or is isolated. */
+async function waitForServers(
+  client: ControlClient,
+): Promise<{ reached: Member[]; reasons: readonly string[] }> {
   const startedAt = Date.now()
-  let metBefore = 0
+  let reachedBefore = 0
   for (;;) {
     const [self, ...others] = await client.members()
-    const met = others.filter((other) => isOther(other) && other.complete)
+    const reached = others.filter((other) => isOther(other) && other.complete)
     const isOver =
-      Date.now() - startedAt > (self!.alarms.length > 0 ? meetMs.withReason : meetMs.most)
-    const isSettled = met.length > 0 && met.length === metBefore
-    if (isOver || isSettled) return { met, reasons: self!.alarms }
+      Date.now() - startedAt > (self!.alarms.length > 0 ? joinMs.withReason : joinMs.most)
+    const isSettled = reached.length > 0 && reached.length === reachedBefore
+    if (isOver || isSettled) return { reached, reasons: self!.alarms }
 
-    metBefore = met.length
+    reachedBefore = reached.length
     await setTimeout(1000)
   }
 }

@@ -1,6 +1,6 @@
 /**
  * The conditions that need an administrator. Each rule finds the alarms of one kind. An alarm is
- * identified by its kind and its subject, so its sentence can change while it lasts.
+ * identified by its kind and its subject, so its message can change while it lasts.
  */
 import type { EntityId } from '../../model/entity-id.ts'
 import { conflictsOf } from '../membership/election/conflicts.ts'
@@ -38,7 +38,7 @@ function* entityConflicts({ memberlist, settings }: Inspected): Generator<Alarm>
     const places = [winner, ...losers].map(placeOf).join(' and ')
     const sentence =
       `Several running servers have the entity ID ${entity}: ${places}. Only the states of ` +
-      `${placeOf(winner)} count, because it started last. Give each server its own entity_id; ` +
+      `${placeOf(winner)} are used, because it started last. Give each server its own entity_id; ` +
       'if a data directory was copied, delete the copy.'
     yield { kind: 'entity-conflict', subject: entity, entity, sentence }
   }
@@ -53,8 +53,8 @@ function* missingPartners({ memberlist, readiness }: Inspected): Generator<Alarm
 
     const sentence =
       `${partner.name}, the other server of the standby pair with ${placeOf(member)}, has crashed ` +
-      'or is unreachable, and cannot take over: start it, mend the network, or forget it if it ' +
-      'was taken away.'
+      'or is unreachable, and cannot take over: start its node, or repair the network. If it was ' +
+      'decommissioned, run "lampfield forget" with its name.'
     yield { kind: 'partner-missing', subject: partner.name, entity: member.feed.entity, sentence }
   }
 }
@@ -88,7 +88,7 @@ function* fullServers({ memberlist, entryLimit, settings }: Inspected): Generato
     const example = key === undefined ? '' : `, such as ${key}`
     const sentence =
       `${placeOf(member)} publishes more than its share of the ${settings.entriesMax} entries ` +
-      `that the cluster can have. It cannot add names${example}; all others stay. Withdraw ` +
+      `that the cluster can have. It cannot add keys${example}; existing ones stay. Unset ` +
       'devices that do not exist any more, or raise entries_max on all servers.'
     const { entity } = member.feed
     yield { kind: 'entry-limit', subject: entity, entity, sentence }
@@ -117,8 +117,8 @@ function* refusedValues({ memberlist, replica }: Inspected): Generator<Alarm> {
       const [member] = memberlist.serversOf(entity)
       const sentence =
         `A value of ${member === undefined ? entity : placeOf(member)} in the channel ${channel} ` +
-        `is left out here, for the key "${key}": ${reason}. Let all servers run the same version ` +
-        'of the program.'
+        `is ignored here, for the key "${key}": ${reason}. Let all servers run the same version ` +
+        'of the application.'
       yield { kind: 'value-refused', subject: `${channel} ${entity}`, entity, sentence }
     }
   }
@@ -132,7 +132,7 @@ function* differingClocks(node: Inspected): Generator<Alarm> {
     const difference = `${durationOf(clockOffsetMs)} ${clockOffsetMs > 0 ? 'ahead of' : 'behind'}`
     const sentence =
       `The clock of ${placeOf(member)} is ${difference} that of this server: set both by NTP. ` +
-      'Of two changes that cross each other, the wrong one can win.'
+      'Of two concurrent changes, the wrong one can win.'
     const { entity, name } = member.description
     yield { kind: 'clock-differs', subject: `${name} ${entity}`, entity, sentence }
   }
@@ -146,7 +146,7 @@ function* differingHeartbeats(node: Inspected): Generator<Alarm> {
 
     const sentence =
       `heartbeat_ms is ${heartbeatMs} on ${placeOf(member)}, and ${ownMs} on this server: give ` +
-      'all servers the same. Each one drops a silent server by its own.'
+      'all servers the same. Each one derives its timeouts from its own value.'
     yield { kind: 'heartbeat-differs', subject: `${name} ${entity}`, entity, sentence }
   }
 }

@@ -6,7 +6,7 @@ import { isStandby, placeOf, type DescribedMember, type Member } from '../member
 import { limits } from '../network/limits.ts'
 import type { CheckedMember, CheckReport } from '../views.ts'
 import { alarmsOf } from './alarms.ts'
-import { isOfShownState, sentenceOf, type Finding } from './findings.ts'
+import { isOfShownState, describeFinding, type Finding } from './findings.ts'
 import type { Inspected } from './inspected.ts'
 import { StateComparison } from './state-comparison.ts'
 
@@ -67,11 +67,11 @@ export async function check(node: Inspected, signal: AbortSignal | undefined): P
   ]
   const findings = checked.flatMap((each) => each.findings)
 
-  const sentences = [...new Set(alarms.map(({ sentence }) => sentence))]
+  const messages = [...new Set(alarms.map(({ sentence }) => sentence))]
   const report = {
     agreed: isQuiet && findings.every(({ kind }) => kind === 'relayed'),
-    members: checked.map((each) => ({ ...each, findings: each.findings.map(sentenceOf) })),
-    alarms: hasJoined ? sentences : [...sentences, notJoined],
+    members: checked.map((each) => ({ ...each, findings: each.findings.map(describeFinding) })),
+    alarms: hasJoined ? messages : [...messages, notJoined],
   }
   const differing = compared.filter(({ verdict }) => verdict === 'differs')
   return { report, isReplicated: differing.every((each) => each.findings.every(isOfShownState)) }

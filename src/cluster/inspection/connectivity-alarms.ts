@@ -6,13 +6,13 @@ import type { Alarm } from '../views.ts'
 import type { Inspected } from './inspected.ts'
 
 const unheard =
-  'No other server was heard on this network. If there is one elsewhere, name its address: ' +
+  'No other server was discovered on this network. If there is one elsewhere, configure its address: ' +
   'peer = pbx2.example.com'
 
 /** The system lists an interface without a link no more than one without an address. */
 const offline =
   'Other servers cannot reach this one: it has only a loopback address. Check the cable, the ' +
-  'setting listen, and that a network card is up and has an IP address; a link-local one ' +
+  'setting listen, and that a network interface is up and has an IP address; a link-local one ' +
   '(fe80:…) is not enough.'
 
 export function* connectivityAlarms({ memberlist, diagnosis }: Inspected): Generator<Alarm> {
@@ -36,7 +36,7 @@ export function* connectivityAlarms({ memberlist, diagnosis }: Inspected): Gener
     // Several runs of a server can have the same cause.
     const causes = new Map(isolation.causes.map((cause) => [subjectOf(cause), cause]))
     for (const [subject, cause] of causes) {
-      const sentence = `This server stands alone. ${sentenceOf(cause)}`
+      const sentence = `This server is isolated. ${describeCause(cause)}`
       yield { kind: 'alone', subject, cause: cause.kind, entity, sentence }
     }
   }
@@ -47,24 +47,24 @@ function subjectOf(cause: Cause): string {
   return 'host' in cause ? `${cause.kind} ${cause.host}`.trimEnd() : cause.kind
 }
 
-function sentenceOf(cause: Cause): string {
+function describeCause(cause: Cause): string {
   switch (cause.kind) {
     case 'offline':
       return offline
     case 'firewall':
       return (
-        `${peerText(cause.address)} is heard but cannot be reached: its firewall must let TCP ` +
+        `${peerText(cause.address)} was discovered but cannot be reached: its firewall must let TCP ` +
         `port ${portOf(cause.address)} through.`
       )
     case 'unanswered':
       return (
-        `No server answers at the peer address ${peerText(cause.address)}: see whether the ` +
-        'address is right, its node runs, the line is up and the port is open.'
+        `No server answers at the peer address ${peerText(cause.address)}: check that the ` +
+        'address is right, its node runs, the WAN link is up and the port is open.'
       )
     case 'port-taken':
       return (
-        'Another program uses UDP port 5353 alone, so this server hears no other one. End that ' +
-        'program, or name the others with peer.'
+        'Another program uses UDP port 5353 exclusively, so mDNS discovers no server. Stop that ' +
+        'program, or list the other servers in the setting peer.'
       )
     case 'cluster-key':
       return (
@@ -74,7 +74,7 @@ function sentenceOf(cause: Cause): string {
     case 'no-node':
       return (
         `${cause.host} accepts connections and closes them at once: no node runs behind its port ` +
-        'forward, or the node there has no cluster key and lets in only hosts that it knows. ' +
+        'forward, or the node there has no cluster key and admits only hosts that it knows. ' +
         'Then run "lampfield invite" there.'
       )
     case 'cluster-name': {

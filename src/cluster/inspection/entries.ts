@@ -98,7 +98,7 @@ function ruleOf(node: Inspected, state: ClusterState, key: string): string {
   const winner = node.lasting.valueOf(state.channel.name, key)
   if (winner !== undefined) {
     const name = nameOf(node, winner.entity)
-    return `${name} set it last. That counts until it is changed, also when the server has ended.`
+    return `${name} set it last. It stays until it is changed, even if that server is down.`
   }
 
   const used = isLasting(state.channel, key) ? [] : state.entries(key)

@@ -1,4 +1,4 @@
-/** What a check can find out about another server, and its sentence. */
+/** What a check can find out about another server, and its message. */
 
 export type Finding =
   /** The server is dead, or missing since this node's start. */
@@ -30,26 +30,26 @@ export const isOfShownState = ({ kind }: Finding): boolean =>
   kind === 'shows' || kind === 'shows-other'
 
 /** "It" is the other server. */
-export function sentenceOf(finding: Finding): string {
+export function describeFinding(finding: Finding): string {
   switch (finding.kind) {
     case 'gone':
-      return 'it has ended or is cut off: start it, mend the network, or forget it if it was taken away'
+      return 'it has crashed or is behind a network partition. If it was decommissioned, run "lampfield forget" with its name'
     case 'relayed':
       return 'it is alive, and its states arrive through other servers: run the check there to compare it'
     case 'only-found':
-      return 'it was found, and its states have not arrived yet'
+      return 'it was discovered, and its states have not arrived yet'
     case 'no-answer':
       return `it does not answer this node: ${finding.error}`
     case 'inactive-there':
-      return `it does not count the states of ${finding.server}`
+      return `it ignores the states of ${finding.server}`
     case 'inactive-here':
-      return `it counts the states of ${finding.server}, and this node does not`
+      return `it uses the states of ${finding.server}, and this node does not`
     case 'behind-there':
       return `it lacks ${finding.updates} updates of ${finding.server}`
     case 'behind-here':
       return `this node lacks ${finding.updates} updates of ${finding.server}`
     case 'unknown-servers':
-      return `it counts the states of servers that this node does not hear (${finding.count})`
+      return `it uses the states of servers that this node does not know (${finding.count})`
     case 'lasting-values':
       return `it has other lasting values in ${finding.channel} than this node`
     case 'shows-other':

@@ -96,7 +96,7 @@ export class Admission {
 
     this.#refused.add(host)
     this.log.warn(
-      `${host} was refused: without a cluster key, only servers of private and local networks and named peers are let in. ` +
+      `${host} was refused: without a cluster key, only servers of private and local networks and configured peers are admitted. ` +
         'If it is a server of yours, run "lampfield invite" here and "lampfield join" there.',
     )
   }

@@ -1,22 +1,22 @@
-/** The network interfaces (cards) of this machine. */
+/** The network interfaces of this machine. */
 import { BlockList } from 'node:net'
 import { networkInterfaces, type NetworkInterfaceInfo } from 'node:os'
 import { isBug } from '../telemetry.ts'
 
-export type Cards = ReturnType<typeof networkInterfaces>
+export type InterfaceTable = ReturnType<typeof networkInterfaces>
 
-export interface Card {
+export interface NetworkInterface {
   readonly name: string
   readonly infos: readonly NetworkInterfaceInfo[]
 }
 
-let known: Cards = {}
+let known: InterfaceTable = {}
 
 /**
  * The interfaces that have a link and an address. To list them takes a file descriptor: while none
  * is free, the last list is returned.
  */
-export function networkCards(): Cards {
+export function networkCards(): InterfaceTable {
   try {
     known = networkInterfaces()
   } catch (error) {
@@ -26,12 +26,12 @@ export function networkCards(): Cards {
   return known
 }
 
-export function listCards(): Card[] {
+export function listInterfaces(): NetworkInterface[] {
   return Object.entries(networkCards()).map(([name, infos = []]) => ({ name, infos }))
 }
 
 /** Whether an IP address is in a subnet of this interface, or has it as its IPv6 zone. */
-export function isOnNetworkOf({ name, infos }: Card, host: string): boolean {
+export function isOnNetworkOf({ name, infos }: NetworkInterface, host: string): boolean {
   const [address = '', zone] = host.split('%')
   if (zone !== undefined) return zone === name
 
@@ -46,5 +46,5 @@ export function isOnNetworkOf({ name, infos }: Card, host: string): boolean {
 }
 
 export function isOnLocalNetwork(host: string): boolean {
-  return listCards().some((card) => isOnNetworkOf(card, host))
+  return listInterfaces().some((iface) => isOnNetworkOf(iface, host))
 }

@@ -102,7 +102,7 @@ export class Author {
     options: WriteOptions,
   ): Promise<unknown> | undefined {
     const { settings, lasting, store } = this.#parts
-    this.#demandRoom(channel, key)
+    this.#assertCapacity(channel, key)
 
     const { kept = true, time = this.#nextTime(channel, key), ttlMs, signal } = options
     const isLastingKey = isLasting(channel, key)
@@ -229,10 +229,10 @@ export class Author {
     this.#publish(channel, key, stamped, { isLoose: true })
   }
 
-  #demandRoom(channel: AnyChannel, key: string): void {
+  #assertCapacity(channel: AnyChannel, key: string): void {
     const { own, lasting, entryLimit } = this.#parts
     if (entryLimit.isFarFromFull || own.hasValue(channel.name, key)) return
-    entryLimit.demandRoom(key, {
+    entryLimit.assertCapacity(key, {
       isNewToCluster: lasting.winnerOf(channel.name, key) === undefined,
     })
   }

@@ -61,14 +61,14 @@ export class EntryLimit {
    * Throws `limit-reached` unless this node can add an entry. A lasting key that another node has
    * set is not new to the cluster.
    */
-  demandRoom(key: string, { isNewToCluster }: { readonly isNewToCluster: boolean }): void {
+  assertCapacity(key: string, { isNewToCluster }: { readonly isNewToCluster: boolean }): void {
     const { self } = this.#memberlist
     if (!this.fullMembers().includes(self)) return
     if (!isNewToCluster && self.feed.entryCount < this.entriesMax) return
 
     this.#firstRefusedKey ??= key
-    const sentence = `this server cannot add ${key}: the cluster has too many entries (entries_max)`
-    throw new LampfieldError('limit-reached', sentence)
+    const message = `this server cannot add ${key}: the cluster has too many entries (entries_max)`
+    throw new LampfieldError('limit-reached', message)
   }
 }
 

@@ -201,7 +201,7 @@ export class Engine {
       },
       onDiscover: (peer, addresses) => dialler.onDiscover(memberlist.getOrAdd(peer), addresses),
       onUnused: (peer) => dialler.onUnused(memberlist.getOrAdd(peer)),
-      onObstacle: (obstacle) => diagnosis.onObstacle(obstacle),
+      onObstacle: (failure) => diagnosis.onObstacle(failure),
       knownAddresses: () => this.#knownAddresses(),
     }
   }

@@ -75,7 +75,8 @@ export class Reporter {
     this.#statuses.set(server, to)
 
     const reason = reasonOf(speaker)
-    const line = reason === undefined ? `${name} is ${to}` : `${name} is ${to}: ${reason}`
+    const change = to === 'left' ? `${name} has left the cluster` : `${name} is ${to}`
+    const line = reason === undefined ? change : `${change}: ${reason}`
     settings.log[to === 'suspect' ? 'debug' : 'info'](line, { entity })
     this.#listeners.emit('member', {
       entity,
@@ -113,7 +114,7 @@ export class Reporter {
     }
   }
 
-  /** An alarm is over with the sentence with which it began, so that a reader can pair the two. */
+  /** An alarm is resolved with the message with which it began, so that a reader can pair the two. */
   #reportAlarms(): void {
     const { log } = this.#node.settings
     const present = new Map(
@@ -130,7 +131,7 @@ export class Reporter {
     for (const [id, alarm] of this.#alarms) {
       if (present.has(id)) continue
       this.#alarms.delete(id)
-      log.info(`This is over: ${alarm.sentence}`)
+      log.info(`Resolved: ${alarm.sentence}`)
       this.#listeners.emit('alarm', { ...alarm, phase: 'over' })
     }
   }

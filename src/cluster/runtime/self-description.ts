@@ -71,8 +71,8 @@ export class SelfDescription {
       this.#facts = factsOf(role.facts())
       this.#isFactsFailing = false
     } catch (error) {
-      const sentence = `the function given to introduce throws "${messageOf(error)}": the earlier facts stay`
-      if (!this.#isFactsFailing) settings.log.warn(sentence)
+      const message = `the function given to introduce throws "${messageOf(error)}": the earlier facts stay`
+      if (!this.#isFactsFailing) settings.log.warn(message)
       this.#isFactsFailing = true
     }
   }

@@ -26,23 +26,23 @@ export const ifMissing =
 /** The error for a store that cannot be opened or read. */
 export function unusable(directory: string, cause: unknown): LampfieldError {
   if (cause instanceof LampfieldError) return cause
-  const { code, message } = reasonOf(cause)
+  const { code, message: reason } = reasonOf(cause)
 
   if (code === 'LEVEL_LOCKED') return inUse(directory, { cause })
 
   // Only certain damage is called so, because the remedy gives up the data. LevelDB reports a file
   // that is missing or cut off as an I/O error.
-  const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): (No such file|Invalid argument)/.test(message)
+  const isIncomplete = /(MANIFEST-\d+|\.ldb|\.sst): (No such file|Invalid argument)/.test(reason)
   if (code === 'LEVEL_CORRUPTION' || cause instanceof SyntaxError || isIncomplete) {
-    return damaged(directory, message, { cause })
+    return damaged(directory, reason, { cause })
   }
 
-  const isForbidden = /permission denied|not permitted|read-only|not a directory/i.test(message)
+  const isForbidden = /permission denied|not permitted|read-only|not a directory/i.test(reason)
   const remedy = isForbidden
     ? ': let this user write there, or choose another one with --data-dir'
     : ''
-  const sentence = `${directory} cannot be used (${message})${remedy}`
-  return new LampfieldError('data-directory-unusable', sentence, { cause })
+  const message = `${directory} cannot be used (${reason})${remedy}`
+  return new LampfieldError('data-directory-unusable', message, { cause })
 }
 
 export function inUse(directory: string, options?: ErrorOptions): LampfieldError {
@@ -52,13 +52,13 @@ export function inUse(directory: string, options?: ErrorOptions): LampfieldError
 
 export function damaged(directory: string, reason: string, options?: ErrorOptions): LampfieldError {
   const remedy = `restore a copy, or move it away (mv ${directory} ${directory}.damaged) and start again`
-  const sentence = `the store in ${directory} is damaged (${reason}). It was left as it is: ${remedy}`
-  return new LampfieldError('store-damaged', sentence, options)
+  const message = `the store in ${directory} is damaged (${reason}). It was left as it is: ${remedy}`
+  return new LampfieldError('store-damaged', message, options)
 }
 
 /** The error for a write that has failed. */
 export function notKept(directory: string, cause: unknown): LampfieldError {
-  const remedy = isDiskFull(cause) ? ': make room on the disk' : ''
-  const sentence = `${directory} does not accept data (${reasonOf(cause).message})${remedy}`
-  return new LampfieldError('not-kept', sentence, { cause })
+  const remedy = isDiskFull(cause) ? ': free some disk space' : ''
+  const message = `${directory} cannot be written (${reasonOf(cause).message})${remedy}`
+  return new LampfieldError('not-kept', message, { cause })
 }

@@ -93,12 +93,12 @@ class LevelStorage implements Storage {
       throw unusable(directory, error)
     })
     if (content === undefined) {
-      this.loss ??= `${directory} could not be read, because the disk was full: make room, and restart the node`
+      this.loss ??= `${directory} could not be read, because the disk was full: free some disk space, and restart the node`
       return new Map()
     }
 
     const { values, total, unchecked, damaged, isIncomplete } = content
-    if (damaged.length > 0 || isIncomplete) this.loss ??= damageSentence(directory, damaged)
+    if (damaged.length > 0 || isIncomplete) this.loss ??= damageMessage(directory, damaged)
     this.#repair = { total, damaged }
     for (const name of unchecked) this.#pending.set(name, values.get(name))
     return values
@@ -206,10 +206,10 @@ async function checkFiles(directory: string): Promise<string | undefined> {
   }
   if ((label.format ?? format) === format) return label.version
 
-  const sentence =
+  const message =
     `the store in ${directory} was written by Lampfield ${label.version}, which version ` +
     `${version} does not understand. It was left as it is: install Lampfield ${label.version} again`
-  throw new LampfieldError('data-directory-unusable', sentence)
+  throw new LampfieldError('data-directory-unusable', message)
 }
 
 async function writeFormat(file: string): Promise<void> {
@@ -257,7 +257,7 @@ async function skippedBytes(directory: string): Promise<number> {
   return counts.reduce((sum, count) => sum + count, 0)
 }
 
-function damageSentence(directory: string, names: readonly Buffer[]): string {
+function damageMessage(directory: string, names: readonly Buffer[]): string {
   const examples = names.slice(0, namesMax).map((name) => JSON.stringify(String(name).slice(0, 80)))
   const loss =
     names.length === 0

@@ -12,10 +12,10 @@ export async function openLevel<Value>(
 ): Promise<ClassicLevel<string, Value>> {
   // In a program that was built as one file, the class is only in the default export.
   const { default: classicLevel } = await import('classic-level').catch((cause: Error) => {
-    const sentence = `the package classic-level, which a data directory needs, cannot be loaded (${cause.message.trim().split('\n')[0]})`
+    const message = `the package classic-level, which a data directory needs, cannot be loaded (${cause.message.trim().split('\n')[0]})`
     const remedy =
       'It is a native module: leave it out of a bundle (esbuild: --external:classic-level), and install it beside the bundle'
-    throw new LampfieldError('data-directory-unusable', `${sentence}. ${remedy}`, { cause })
+    throw new LampfieldError('data-directory-unusable', `${message}. ${remedy}`, { cause })
   })
   const level = new classicLevel.ClassicLevel<string, Value>(directory, { valueEncoding })
   await level.open()

@@ -17,7 +17,7 @@ const numberedPhone = /^[^:/]+\/(?<number>\d+)$/
 const notesMax = 5
 
 /**
- * Sentences about states that one server reports for a number whose phone is on another one: for
+ * Messages about states that one server reports for a number whose phone is on another one: for
  * one key, or for all.
  */
 export function leftoverNotes(node: Node, only?: string): string[] {

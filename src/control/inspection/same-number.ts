@@ -18,7 +18,7 @@ export const isReachablePhone = ({ key, value, counted }: EntryView): boolean =>
  */
 export const endpointOf = (server: string): string => server.replaceAll(/[^\p{L}\p{N}._-]/gu, '_')
 
-/** So many names are in the note. */
+/** This many names are in the note. */
 const namesMax = 5
 
 interface Server {
@@ -27,7 +27,7 @@ interface Server {
 }
 
 /**
- * A sentence about phones that can be reached on several servers under one name. `entries` are
+ * A message about phones that can be reached on several servers under one name. `entries` are
  * those of one device, or of all.
  */
 export function sameNumberNote(

@@ -99,8 +99,8 @@ function explain(node: Node, channel: string, key: string): schemas.Explanation 
   const explanation = node.explain(channel, key)
   const note =
     channel === 'device_state' ? sameNumberNote(explanation.entries, node.members()) : undefined
-  const sentences = [explanation.rule, note, ...leftoverNotes(node, explanation.key)]
+  const messages = [explanation.rule, note, ...leftoverNotes(node, explanation.key)]
 
-  const rule = sentences.filter((sentence) => sentence !== undefined).join(' ')
+  const rule = messages.filter((message) => message !== undefined).join(' ')
   return { ...explanation, rule, value: explanation.value ?? null }
 }

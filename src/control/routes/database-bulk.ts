@@ -67,7 +67,7 @@ export class BulkWriter {
   import(values: readonly DatabaseValue[], report: Report): Promise<void> {
     return this.#inTurn(async () => {
       const { current, skipped } = importable(values)
-      this.#demandRoom(current)
+      this.#assertCapacity(current)
 
       await changeAll(
         this.node,
@@ -95,7 +95,7 @@ export class BulkWriter {
       const present = new Map(this.#valuesOf(family).map((value) => [value.key, value]))
       const changed = [...wanted.values()].filter((value) => !isSame(value, present.get(value.key)))
       const obsolete = [...present.keys()].filter((key) => !wanted.has(key))
-      this.#demandRoom(changed)
+      this.#assertCapacity(changed)
 
       const changes = [
         ...changed.map((value) => () => this.#set(value)),
@@ -114,7 +114,7 @@ export class BulkWriter {
 
   deleteFamily(family: string, report: Report): Promise<void> {
     return this.#inTurn(async () => {
-      if (!/[^/]/.test(family)) throw invalid('name the family to delete, such as desk')
+      if (!/[^/]/.test(family)) throw invalid('specify the family to delete, such as desk')
       const values = this.#valuesOf(family)
       await changeAll(
         this.node,
@@ -145,7 +145,7 @@ export class BulkWriter {
   }
 
   /** A key that another server has set takes an entry on this one too. */
-  #demandRoom(values: readonly DatabaseValue[]): void {
+  #assertCapacity(values: readonly DatabaseValue[]): void {
     const { node, entriesMax } = this
     const added = values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length
     const live = node.members().filter(({ status }) => status !== 'dead' && status !== 'left')

@@ -1,5 +1,5 @@
 /**
- * The HTTP routes for texts by family and key: as JSON, and as plain text for Asterisk's dialplan
+ * The HTTP routes for shared values by family and key: as JSON, and as plain text for Asterisk's dialplan
  * function CURL.
  */
 import { PassThrough, type Readable } from 'node:stream'

@@ -33,7 +33,7 @@ export function eventRoute(app: App, { streams }: Sources): void {
       default: 0,
       minimum: 0,
       maximum: 1000,
-      description: 'Begin with so many events that happened before.',
+      description: 'Begin with this many past events.',
     }),
     reader: Type.Optional(
       Type.String({

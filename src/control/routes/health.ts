@@ -20,7 +20,7 @@ export function healthRoutes(app: App, { node }: Sources): void {
         throw new LampfieldError('not-running', `the node is ${node.status}`)
       }
       if (node.hasJoined()) return { status: node.status }
-      throw new LampfieldError('not-running', 'the node is still looking for the other servers')
+      throw new LampfieldError('not-running', 'the node has not finished its initial sync')
     },
   )
 }

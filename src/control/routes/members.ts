@@ -9,7 +9,7 @@ import { listOf } from '../schemas.ts'
 import { isListed } from './channels.ts'
 import { about, notFound, pathEnd, untilJoined, type App, type Sources } from './route.ts'
 
-/** A check waits so long for other members, or as long as a far one can be silent. */
+/** A check waits this long for other members, or as long as a far one can be silent. */
 const checkMaxMs = 10_000
 
 export function memberRoutes(app: App, { node }: Sources): void {

@@ -42,7 +42,7 @@ export function nodeRoutes(app: App, { node, program, startedAt, stats, url }: S
   const input = { querystring: schemas.LogLevelView }
   app.put(
     '/logLevel',
-    does('setLogLevel', 'Changes the log level, until the configuration is read again', input),
+    does('setLogLevel', 'Changes the log level, until the configuration is reloaded', input),
     async ({ query }, reply) => {
       logLevel.level = query.level
       return reply.code(204).send(null)

@@ -20,7 +20,7 @@ export type App = FastifyInstance<
   TypeBoxTypeProvider
 >
 
-/** What the program around the node tells of itself. */
+/** What the daemon around the node reports about itself. */
 export interface Program {
   /**
    * Where the unix socket is made. The node locks the directory, so there is one server for each.

@@ -219,7 +219,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     protect(a!)
     protect(b!)
     const output = await b!.run('lampfield asterisk setup')
-    expect(output).toMatch(/alarm: .*10\.77\.0\.1:4001 is heard but cannot be reached/)
+    expect(output).toMatch(/alarm: .*10\.77\.0\.1:4001 was discovered but cannot be reached/)
     expect(output).toContain('Connectivity > Firewall > Networks')
     protect(a!, '10.77.0.2')
     await until(async () =>

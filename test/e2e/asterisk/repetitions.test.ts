@@ -163,7 +163,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     await b.run('systemctl start lampfield')
     await show('Custom:lamp', 'NOT_INUSE')
     await until(async () =>
-      (await b.run('lampfield check || true')).includes('make room on the disk'),
+      (await b.run('lampfield check || true')).includes('free some disk space'),
     )
     await b.run(`rm ${data}/filler`)
     await until(async () =>

@@ -232,7 +232,9 @@ describe('the daemon', () => {
     writeFileSync(conf, '[general]\nclustr = other\n')
     nodes.alpha.process.kill('SIGHUP')
     await until(() =>
-      nodes.alpha.log().includes(`the configuration stays as it was: ${conf}:2: clustr is unknown`),
+      nodes.alpha
+        .log()
+        .includes(`the configuration was not reloaded: ${conf}:2: clustr is unknown`),
     )
   })
 

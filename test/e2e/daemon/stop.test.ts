@@ -56,7 +56,7 @@ describe('a stop', () => {
 
     expect(await first.stop('SIGUSR2')).toBe(0)
     expect(other.get('device_state', 'Custom:door')).toBe('INUSE')
-    await expect.poll(first.log).toContain('Custom:door: the stop of the node cut it off')
+    await expect.poll(first.log).toContain('Custom:door: it was killed because the node stopped')
   })
 
   test('lets a quick hook finish', async (t) => {
@@ -109,7 +109,7 @@ describe('a reload', () => {
 
     writeFileSync(replacedFile, 'the-token-that-is-new')
     daemon.process.kill('SIGHUP')
-    await expect.poll(daemon.log).toContain('the configuration was read again')
+    await expect.poll(daemon.log).toContain('the configuration was reloaded')
     await server.triggerHook()
     await daemon.stop()
 

@@ -53,7 +53,7 @@ describe('admission without a cluster key', () => {
       announce,
       await stranger.run(({ node }) => node.peer),
     ])
-    await stranger.until(({ node }) => node.members()[0]!.alarms.join().includes('stands alone'))
+    await stranger.until(({ node }) => node.members()[0]!.alarms.join().includes('is isolated'))
     await pass(2000)
 
     expect(await server.run(refusals)).toEqual([

@@ -71,13 +71,13 @@ const cases: [
   [
     'a firewall',
     [{}, {}],
-    /10\.77\.0\.\d:4001 is heard but cannot be reached/,
+    /10\.77\.0\.\d:4001 was discovered but cannot be reached/,
     (host) => filter(host, 'tcp dport 4001 drop'),
   ],
   [
     'a firewall that refuses',
     [{}, {}],
-    /10\.77\.0\.\d:4001 is heard but cannot be reached/,
+    /10\.77\.0\.\d:4001 was discovered but cannot be reached/,
     (host) => filter(host, 'tcp dport 4001 reject with tcp reset'),
   ],
 ]
@@ -109,7 +109,7 @@ describe('an isolated server', () => {
         await pass(5000)
         const logs = await Promise.all(
           servers.map((each) =>
-            each.run(({ warnings }) => warnings.filter((text) => text.includes('alone'))),
+            each.run(({ warnings }) => warnings.filter((text) => text.includes('isolated'))),
           ),
         )
         return { name, reason, reports, logs }
@@ -150,7 +150,9 @@ describe('an isolated server', () => {
     for (const server of servers.slice(0, 2)) {
       await expect
         .poll(() => server.run(reasonsOf))
-        .toMatchObject({ alarms: [expect.stringContaining('is heard but cannot be reached')] })
+        .toMatchObject({
+          alarms: [expect.stringContaining('was discovered but cannot be reached')],
+        })
     }
     await pass(2000)
     cut.plug(cut.hosts[0]!)
@@ -196,20 +198,20 @@ describe('an isolated server', () => {
       ],
       [/No server answers at the peer address 10\.77\.0\.9:4001/, ['--peer', '10.77.0.9'], 1],
       [
-        /10\.77\.0\.2:4001 is heard but cannot be reached/,
+        /10\.77\.0\.2:4001 was discovered but cannot be reached/,
         [],
         1,
         {},
         (host) => filter(host, 'meta l4proto tcp drop'),
       ],
       [
-        /Another program uses UDP port 5353 alone/,
+        /Another program uses UDP port 5353 exclusively/,
         [],
         1,
         undefined,
         async (host) => once(run(host, ['-e', takePort]).stdout!, 'data'),
       ],
-      [/No other server was heard.* peer = /, [], 0],
+      [/No other server was discovered.* peer = /, [], 0],
     ]
     const run = (host: string, args: readonly string[]): ChildProcess => {
       const child = spawn('ip', ['netns', 'exec', host, process.execPath, ...args], {

@@ -167,7 +167,7 @@ describe('servers on real networks', () => {
     await Promise.all([first, second].map((each) => each.until(hasJoined, 2)))
     // It would hear a server that it cannot reach.
     await stranger.until(async ({ node }) =>
-      (await node.check()).alarms.some((text) => text.startsWith('No other server was heard')),
+      (await node.check()).alarms.some((text) => text.startsWith('No other server was discovered')),
     )
     expect(await first.run(({ node }) => node.members().length)).toBe(2)
   })

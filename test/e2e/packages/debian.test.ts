@@ -227,8 +227,8 @@ describe('the Debian package', () => {
         /without a key: pbx2\.[^]*\nlampfield\.conf$/,
       )
       const line = await first.run(`echo y | ${invite}`)
-      expect(await second.run(`echo ${line} | ${joinLine}`)).toContain('met pbx1.')
-      expect(await far.run(`${joinLine} ${line}`)).toMatch(/met pbx1/)
+      expect(await second.run(`echo ${line} | ${joinLine}`)).toContain('reached pbx1.')
+      expect(await far.run(`${joinLine} ${line}`)).toMatch(/reached pbx1/)
       expect(
         await far.run('stat -c "%U %a" /etc/lampfield/cluster.key /etc/lampfield/lampfield.conf'),
       ).toBe('lampfield 600\nroot 644')
@@ -251,7 +251,7 @@ describe('the Debian package', () => {
       // A server that cannot meet the others says why.
       lans[1]!.unplug(lans[1]!.hosts[1]!)
       expect(await stranger.run(`${joinLine} ${line} || echo failed`)).toMatch(
-        /met no other one[^]*203\.0\.113\.1[^]*stands alone[^]*failed$/,
+        /reached no other server[^]*203\.0\.113\.1[^]*is isolated[^]*failed$/,
       )
     },
   )

@@ -196,7 +196,7 @@ describe('db import', () => {
     expect((await lampfield('db', 'import', '/dev/zero')).err).toContain('more than 50 MB')
     expect((await imports(csv(250_001))).err).toContain('more than 250,000 values')
     expect((await imports(csv(30, '/'))).err).toMatch(
-      /^(.*a family and a key.*\n){10}.*and 20 more faults\n.*nothing was imported\n$/,
+      /^(.*a family and a key.*\n){10}.*and 20 more errors\n.*nothing was imported\n$/,
     )
   })
 

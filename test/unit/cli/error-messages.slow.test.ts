@@ -52,15 +52,15 @@ describe('config check', () => {
     const { code, out } = await check(text)
     expect([code, out.trimEnd().split('\n').slice(19)]).toEqual([
       1,
-      [expect.stringContaining(':21: colour'), 'and 480 more faults'],
+      [expect.stringContaining(':21: colour'), 'and 480 more errors'],
     ])
-    expect((await cli(['start', '--config', conf])).err).toMatch(/and 480 more faults\n$/)
+    expect((await cli(['start', '--config', conf])).err).toMatch(/and 480 more errors\n$/)
     expect(JSON.parse((await check(text, '--json')).out)).toHaveLength(500)
   })
 
   test.for([
-    ['#!/bin/sh\r\ntrue\r\n', /cannot run: it has Windows line ends/],
-    ['#!/usr/bin/env sh\r\ntrue\r\n', /cannot run: it has Windows line ends/],
+    ['#!/bin/sh\r\ntrue\r\n', /cannot run: it has Windows line endings/],
+    ['#!/usr/bin/env sh\r\ntrue\r\n', /cannot run: it has Windows line endings/],
     ['\ufeff#!/bin/sh\ntrue\n', /cannot run: it begins with a byte-order mark/],
     ['#!/usr/bin/no-python\n', /cannot run: its interpreter \/usr\/bin\/no-python does not exist/],
     ['#! /bin/sh -e\ntrue\n', /is correct/],
@@ -72,7 +72,7 @@ describe('config check', () => {
 
   test('checks the hook for alarms too', async () => {
     const { out } = await check(`[hooks]\non_alarm = ${hookWith('#!/bin/sh\r\n')}`)
-    expect(out).toMatch(/:2: .* cannot run: it has Windows line ends/)
+    expect(out).toMatch(/:2: .* cannot run: it has Windows line endings/)
   })
 })
 
@@ -175,11 +175,11 @@ describe('reports on the cluster', () => {
     vi.spyOn(served.node, 'check').mockResolvedValueOnce({
       agreed: true,
       members: [],
-      alarms: ['No other server was heard'],
+      alarms: ['No other server was discovered'],
     })
     expect(await ask('check')).toMatchObject({
       code: 0,
-      out: 'note: No other server was heard\nno other server is known\n',
+      out: 'note: No other server was discovered\nno other server is known\n',
     })
   })
 
@@ -188,7 +188,7 @@ describe('reports on the cluster', () => {
     const members = async (): Promise<string> =>
       (await cli(['members', '--data-dir', single.directory])).out
     const { alarmDetails: _, ...self } = single.node.members()[0]!
-    const sentence = 'No other server was heard'
+    const sentence = 'No other server was discovered'
     const earlier = { ...self, alarms: [sentence] }
     const alarmDetails = [{ kind: 'unheard', subject: '', entity: self.entity, sentence }] as const
 
@@ -226,7 +226,7 @@ describe('the daemon', () => {
     await cli(['set', 'Custom:a', 'INUSE', '--data-dir', data])
     await expect.poll(node.log).toMatch(/failed for device_state Custom:a: /)
     expect(node.log()).toMatch(
-      /cannot run: it has Windows line ends[^]*Custom:a: it has Windows line ends/,
+      /cannot run: it has Windows line endings[^]*Custom:a: it has Windows line endings/,
     )
     // Linux does not run a file that is open for writing.
     writeFileSync(hook, '#!/bin/sh\ntrue\n')

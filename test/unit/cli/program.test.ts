@@ -114,7 +114,7 @@ describe('the command line', () => {
     expect(await cli(['start', '--http', 'nowhere', '--log-level', 'loud'])).toMatchObject({
       code: 2,
       err: expect.stringMatching(
-        /^lampfield: --http: "nowhere" is not an address.*\nlampfield: --log-level: "loud" is not possible here: use error, warn/,
+        /^lampfield: --http: "nowhere" is not an address.*\nlampfield: --log-level: "loud" is not valid here: use error, warn/,
       ),
     })
   })

@@ -373,7 +373,7 @@ describe('a channel of the application', () => {
     createNode({ channels: [kept], dataDirectory: '/nowhere' })
     await new Promise((resolve) => setImmediate(resolve))
     process.off('warning', hear)
-    expect(warnings).toEqual([expect.stringMatching(/kept.*dataDirectory/)])
+    expect(warnings).toEqual([expect.stringMatching(/saved.*dataDirectory/)])
   })
 
   test('takes a Standard Schema as the validator of a union', async () => {

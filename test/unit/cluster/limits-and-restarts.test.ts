@@ -136,7 +136,7 @@ describe('the entry limit', () => {
       expect(node.list('device_state')).toHaveLength(46)
       expect(node.get('device_state', 'AudioSocket/0')).toBe('RINGING')
       expect((await cluster.letRun(node.check())).alarms.join()).toMatch(
-        /^server1 .*cannot add names/,
+        /^server1 .*cannot add keys/,
       )
     }
     expect((await cluster.letRun(a!.node.check())).alarms.join()).toContain(

@@ -103,7 +103,7 @@ describe('a node', () => {
 
   test.for([
     [{ power: false }, /port is closed/],
-    [{ power: true }, /silent|heard/],
+    [{ power: true }, /timed out/],
   ] as const)('reports why a member is dead: %o', async ([how, reason]) => {
     // Across a line the virtual network always tells that a port is closed.
     const cluster = new VirtualCluster({ seed: 1 })

@@ -1,7 +1,7 @@
 /** Finds out why this node has no connection with others, or one that carries no states. */
 import type { Clock } from '../../environment.ts'
 import { elsewhereFirst, hostOf, isLoopback } from '../../network/address.ts'
-import type { Network, Obstacle } from '../../network/network.ts'
+import type { Network, ConnectFailure } from '../../network/network.ts'
 import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
 import type { Dialler } from './dialler.ts'
@@ -12,14 +12,14 @@ const aloneMs = 6000
 /** A cause is over if it has not recurred for this time. No pause between dials is longer. */
 const forgetMs = 60_000
 
-const obstaclesMax = 20
+const failuresMax = 20
 
 /** A member is stalled after this many connections in a row close before their first sync. */
 const failedSyncsMax = 2
 
 /** Why this node is alone. */
 export type Cause =
-  | Obstacle
+  | ConnectFailure
   /** Discovery finds a server at this address, and no dial reaches it. */
   | { readonly kind: 'firewall'; readonly address: string }
   /** No server answers at this address or name of the option `peers`. */
@@ -47,7 +47,7 @@ export interface DiagnosisOptions {
 }
 
 interface Noted {
-  readonly obstacle: Obstacle
+  readonly failure: ConnectFailure
   readonly at: number
 }
 
@@ -63,15 +63,15 @@ export class Diagnosis {
     this.#metAt = options.clock.now() + options.farTimeoutMs
   }
 
-  onObstacle(obstacle: Obstacle): void {
-    const id = `${obstacle.kind} ${obstacle.host}`
-    const known = this.#noted.get(id)?.obstacle
-    if (known === undefined && this.#noted.size >= obstaclesMax) return
+  onObstacle(failure: ConnectFailure): void {
+    const id = `${failure.kind} ${failure.host}`
+    const known = this.#noted.get(id)?.failure
+    if (known === undefined && this.#noted.size >= failuresMax) return
 
     // Only some packets of a server tell the name of its cluster.
-    const isLessExact = obstacle.kind === 'cluster-name' && obstacle.cluster === undefined
-    const kept = isLessExact ? (known ?? obstacle) : obstacle
-    this.#noted.set(id, { obstacle: kept, at: this.#options.clock.now() })
+    const isLessExact = failure.kind === 'cluster-name' && failure.cluster === undefined
+    const kept = isLessExact ? (known ?? failure) : failure
+    this.#noted.set(id, { failure: kept, at: this.#options.clock.now() })
   }
 
   /** Call it once for each heartbeat. */
@@ -113,9 +113,9 @@ export class Diagnosis {
 
   #causes(own: readonly string[], now: number): Cause[] {
     const { memberlist, dialler } = this.#options
-    const obstacles = this.#obstacles(now)
+    const failures = this.#failures(now)
     const isExplained = (address: string): boolean =>
-      obstacles.some(({ host }) => host === hostOf(address))
+      failures.some(({ host }) => host === hostOf(address))
 
     const unreachable = dialler.unreachable().map(({ contact }) => contact.addresses)
     const firewalls = unreachable
@@ -128,27 +128,27 @@ export class Diagnosis {
       .filter((address) => !isExplained(address) && !unreachable.flat().includes(address))
       .map((address): Cause => ({ kind: 'unanswered', address }))
 
-    return [...obstacles, ...firewalls, ...unanswered]
+    return [...failures, ...firewalls, ...unanswered]
   }
 
   /**
    * Servers of other clusters explain nothing when those of this one have stopped. But one of these
    * can have been set up again, with another key.
    */
-  #obstacles(now: number): Obstacle[] {
+  #failures(now: number): ConnectFailure[] {
     const others = this.#options.memberlist.others()
     const hosts = others.flatMap(({ description }) => description?.addresses ?? []).map(hostOf)
 
     return [...this.#noted.values()]
       .filter((noted) => this.#isCurrent(noted, now))
-      .map(({ obstacle }) => obstacle)
+      .map(({ failure }) => failure)
       .filter(
         ({ kind, host }) => kind === 'port-taken' || hosts.length === 0 || hosts.includes(host),
       )
   }
 
-  #isCurrent({ obstacle, at }: Noted, now: number): boolean {
-    return obstacle.kind === 'port-taken' || at >= Math.max(this.#metAt, now - forgetMs)
+  #isCurrent({ failure, at }: Noted, now: number): boolean {
+    return failure.kind === 'port-taken' || at >= Math.max(this.#metAt, now - forgetMs)
   }
 }
 

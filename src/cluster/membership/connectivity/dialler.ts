@@ -23,7 +23,7 @@ const tickMs = 100
 /** The side with the larger peer ID waits so long, so that both do not dial at once. */
 const secondDialMs = 400
 
-/** Discovery finds a node that stands alone at least every 10 s, unless a packet gets lost. */
+/** Discovery finds a node that is isolated at least every 10 s, unless a packet gets lost. */
 const sightingGapMs = 25_000
 
 /** While a server starts or a network returns, attempts can fail for so long. */

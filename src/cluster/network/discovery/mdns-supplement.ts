@@ -15,7 +15,7 @@ import { every, systemClock, type Cancel } from '../../environment.ts'
 import type { Telemetry } from '../../telemetry.ts'
 import { hostOf, reachable } from '../address.ts'
 import { isPrivate } from '../admission.ts'
-import { isOnNetworkOf, listCards, type Card } from '../interfaces.ts'
+import { isOnNetworkOf, listInterfaces, type NetworkInterface } from '../interfaces.ts'
 import { addressesPerPacket, instanceNameOf } from './mdns.ts'
 import { MulticastSocket, type Family } from './multicast-socket.ts'
 
@@ -42,7 +42,7 @@ export interface MdnsSupplementOptions {
   readonly addresses: () => readonly string[]
   readonly isConnected: (peer: string) => boolean
   /** Whether the user chose the interface. Then only hosts on its network are heard. */
-  readonly isCardChosen: boolean
+  readonly isInterfaceChosen: boolean
   /** `isOnLink`: the announcement cannot have passed a router. */
   readonly onPeer: (peer: string, addresses: string[], isOnLink: boolean) => void
   /** A server of another cluster is on the network. The library's packets lack the name. */
@@ -51,7 +51,7 @@ export interface MdnsSupplementOptions {
   readonly onPortTaken: () => void
 }
 
-interface UsedCard extends Card {
+interface UsedInterface extends NetworkInterface {
   /** The multiaddresses of this node on the interface. */
   readonly addresses: readonly string[]
 }
@@ -67,7 +67,7 @@ export class MdnsSupplement {
   readonly #sockets = new Map<Family, MulticastSocket>()
   /** The nodes that have announced themselves recently, by peer ID. */
   readonly #announcers = new Map<string, Announcer>()
-  #cards: readonly UsedCard[] = []
+  #interfaces: readonly UsedInterface[] = []
   /** The ticks since the interfaces or the sockets changed. */
   #tickCount = 0
   #isAnswerDue = false
@@ -96,16 +96,18 @@ export class MdnsSupplement {
     for (const family of ['udp4', 'udp6'] as const) {
       if (!this.#sockets.has(family)) await this.#open(family)
     }
-    this.#updateCards()
+    this.#updateInterfaces()
 
     for (const [peer, { heardAt }] of this.#announcers) {
       if (heardAt < systemClock.now() - announcerExpiryMs) this.#announcers.delete(peer)
     }
 
     const isRepeatDue = this.#tickCount % repeatTicks === 0
-    if (this.#tickCount < startTicks) this.#announce(this.#cards)
+    if (this.#tickCount < startTicks) this.#announce(this.#interfaces)
     else if (this.#isAnswerDue) this.#answer()
-    else if (isRepeatDue) this.#announce(this.#cards.filter((card) => this.#isSpeakerOn(card)))
+    else if (isRepeatDue) {
+      this.#announce(this.#interfaces.filter((iface) => this.#isSpeakerOn(iface)))
+    }
   }
 
   async #open(family: Family): Promise<void> {
@@ -119,7 +121,7 @@ export class MdnsSupplement {
 
       this.#sockets.set(family, socket)
       // All interfaces are new to this socket.
-      this.#cards = []
+      this.#interfaces = []
     } catch (error) {
       // The next tick tries again. Many machines have no IPv6.
       const isUnsupported = (error as NodeJS.ErrnoException).code === 'EAFNOSUPPORT'
@@ -127,28 +129,28 @@ export class MdnsSupplement {
     }
   }
 
-  #updateCards(): void {
+  #updateInterfaces(): void {
     const own = this.#options.addresses()
-    const cards = listCards().flatMap((card) => {
-      const hosts = card.infos.map(({ address }) => address)
+    const interfaces = listInterfaces().flatMap((iface) => {
+      const hosts = iface.infos.map(({ address }) => address)
       const addresses = own.filter((address) => hosts.includes(hostOf(address)))
-      return addresses.length > 0 ? [{ ...card, addresses }] : []
+      return addresses.length > 0 ? [{ ...iface, addresses }] : []
     })
 
     this.#tickCount += 1
-    if (isDeepStrictEqual(cards, this.#cards)) return
+    if (isDeepStrictEqual(interfaces, this.#interfaces)) return
 
-    this.#cards = cards
+    this.#interfaces = interfaces
     this.#tickCount = 0
     for (const socket of this.#sockets.values()) socket.closeExtraMembers()
   }
 
   /** Whether no connected node with a smaller peer ID announces on the network of an interface. */
-  #isSpeakerOn(card: Card): boolean {
+  #isSpeakerOn(iface: NetworkInterface): boolean {
     const { peer, isConnected } = this.#options
     const smaller = [...this.#announcers].filter(([other]) => other < peer && isConnected(other))
     const hosts = smaller.flatMap(([, announcer]) => [...announcer.hosts])
-    return !hosts.some((host) => isOnNetworkOf(card, host))
+    return !hosts.some((host) => isOnNetworkOf(iface, host))
   }
 
   /**
@@ -156,28 +158,28 @@ export class MdnsSupplement {
    * admits only known hosts refuses it until it has heard it.
    */
   #answer(): void {
-    const mustAnswerOn = (card: UsedCard): boolean =>
-      this.#isSpeakerOn(card) || !card.addresses.every(isPrivate)
+    const mustAnswerOn = (iface: UsedInterface): boolean =>
+      this.#isSpeakerOn(iface) || !iface.addresses.every(isPrivate)
 
-    this.#announce(this.#cards.filter(mustAnswerOn))
+    this.#announce(this.#interfaces.filter(mustAnswerOn))
   }
 
-  #announce(cards: readonly UsedCard[]): void {
+  #announce(interfaces: readonly UsedInterface[]): void {
     this.#announcedAt = systemClock.now()
     this.#isAnswerDue = false
 
     for (const socket of this.#sockets.values()) {
-      void socket.send(cards, ({ addresses }) => encodeAnnouncement(this.#options, addresses))
+      void socket.send(interfaces, ({ addresses }) => encodeAnnouncement(this.#options, addresses))
     }
   }
 
   #onPacket(data: Buffer, sender: string, isOnLink: boolean): void {
-    const { serviceTag, isCardChosen, onPeer, onOtherCluster } = this.#options
+    const { serviceTag, isInterfaceChosen, onPeer, onOtherCluster } = this.#options
     const packet = decodePacket(data)
     if (packet === undefined) return
 
     // Linux also delivers the packets of other interfaces, if Avahi or the like listens there.
-    if (isCardChosen && !this.#cards.some((card) => isOnNetworkOf(card, sender))) return
+    if (isInterfaceChosen && !this.#interfaces.some((iface) => isOnNetworkOf(iface, sender))) return
 
     const { peer, addresses, cluster } = packet
     if (packet.serviceTag !== serviceTag) {

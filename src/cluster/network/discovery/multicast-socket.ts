@@ -1,7 +1,7 @@
 /** A socket for the mDNS group of one IP family, which sends and receives on chosen interfaces. */
 import { createSocket, type Socket } from 'node:dgram'
 import { once } from 'node:events'
-import type { Card } from '../interfaces.ts'
+import type { NetworkInterface } from '../interfaces.ts'
 
 const mdnsPort = 5353
 const groups = { udp4: '224.0.0.251', udp6: 'ff02::fb' } as const
@@ -53,22 +53,22 @@ export class MulticastSocket {
   }
 
   /** Joins the group on each interface, and sends its packet there. It never rejects. */
-  async send<Each extends Card>(
-    cards: readonly Each[],
-    packetFor: (card: Each) => Uint8Array,
+  async send<Each extends NetworkInterface>(
+    interfaces: readonly Each[],
+    packetFor: (iface: Each) => Uint8Array,
   ): Promise<void> {
     const group = groups[this.#family]
 
     // The choice of the interface applies to the whole socket, so one packet follows the other.
-    for (const card of cards) {
-      const local = this.#localAddressOf(card)
+    for (const iface of interfaces) {
+      const local = this.#localAddressOf(iface)
       if (local === undefined) continue
 
       try {
         this.#socket.setMulticastInterface(local)
         this.#join(local)
         const error = await new Promise((resolve) =>
-          this.#socket.send(packetFor(card), mdnsPort, group, resolve),
+          this.#socket.send(packetFor(iface), mdnsPort, group, resolve),
         )
         if (error) this.#handlers.onError(error)
       } catch (error) {
@@ -88,7 +88,7 @@ export class MulticastSocket {
     this.#socket.close()
   }
 
-  #localAddressOf({ name, infos }: Card): string | undefined {
+  #localAddressOf({ name, infos }: NetworkInterface): string | undefined {
     if (this.#family === 'udp4') return infos.find(({ family }) => family === 'IPv4')?.address
     return infos.some(({ family }) => family === 'IPv6') ? `::%${name}` : undefined
   }

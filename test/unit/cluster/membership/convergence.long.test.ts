@@ -461,7 +461,7 @@ describe('check', () => {
     const { agreed, members } = await cluster.letRun(a.node.check())
     expect(agreed).toBe(false)
     expect(members[0]!.findings).toEqual([
-      expect.stringContaining('that this node does not hear'),
+      expect.stringContaining('that this node does not know'),
       'it shows "INUSE" for "server3" in device_state, and this node nothing',
     ])
   })

@@ -81,7 +81,7 @@ describe('a node on a full disk', () => {
       writeFileSync(join(directory, 'filler'), Buffer.alloc(bavail * bsize))
       const node = await start()
       expect([node.entity, node.get('device_state', 'Custom:kept')]).toEqual([entity, 'INUSE'])
-      expect(node.members()[0]!.alarms).toEqual([expect.stringContaining('make room on the disk')])
+      expect(node.members()[0]!.alarms).toEqual([expect.stringContaining('free some disk space')])
       await expect(node.unset('device_state', 'Custom:kept')).rejects.toMatchObject({
         code: 'not-kept',
       })
