@@ -51,8 +51,9 @@ async function serverUrl(): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-async function request(method: string, path = ''): Promise<string> {
-  return (await fetch(`${await serverUrl()}/${path}`, { method })).text()
+async function requestAll(method: string, paths: readonly string[]): Promise<string[]> {
+  const url = await serverUrl()
+  return Promise.all(paths.map(async (path) => (await fetch(`${url}/${path}`, { method })).text()))
 }
 
 describe('the example', () => {
@@ -85,13 +86,13 @@ describe('the example', () => {
 
   test('flags stores 200 flags', async () => {
     await import('./flags.ts')
-    await Promise.all(names('flag', 200).map((flag) => request('PUT', flag)))
+    await requestAll('PUT', names('flag', 200))
     expect(nodes[0]!.list('flags')).toHaveLength(200)
   })
 
   test('slots gives 200 concurrent requests only its 10 places', async () => {
     await import('./slots.ts')
-    const responses = await Promise.all(names('', 200).map((path) => request('POST', path)))
+    const responses = await requestAll('POST', names('', 200))
     expect(responses.filter((text) => text === 'no place is free here')).toHaveLength(190)
   })
 
