@@ -30,6 +30,8 @@ node.addEventListener('change', () => {
 
 function broadcast(): void {
   timer = undefined
+  if (node.status !== 'running') return
+
   const users = JSON.stringify(node.list(online).map(({ key }) => key))
   for (const socket of server.clients) socket.send(users)
 }

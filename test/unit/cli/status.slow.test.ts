@@ -48,11 +48,15 @@ describe('status', () => {
     }
     const here = join(directory, 'pbx1')
     const pbx1 = await start('pbx1')
-    const [{ addresses }] = JSON.parse((await cli(['members', '--json', '--data-dir', here])).out)
+    const members = async () =>
+      JSON.parse((await cli(['members', '--json', '--data-dir', here])).out)
+    const [{ addresses }] = await members()
     const pbx2 = await start('pbx2', '--peer', addresses[0])
     await expect
       .poll(() => cli(['check', '--others', '1', '--data-dir', here]))
       .toMatchObject({ code: 0 })
+    // A node saves a new member at its next heartbeat.
+    await expect.poll(async () => (await members())[1].statusForMs).toBeGreaterThan(3000)
     const dead = {
       code: 1,
       out: expect.stringMatching(
