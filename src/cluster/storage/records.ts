@@ -90,7 +90,7 @@ export function contentOf(records: Iterable<readonly [name: Buffer, text: string
 }
 
 const sumOf = (name: string, json: string): number =>
-  hash('sha1', `${name}\0${json}`, 'buffer').readInt32BE()
+  Number.parseInt(hash('sha1', `${name}\0${json}`, 'hex').slice(0, 8), 16) | 0
 
 function parsed(json: string): unknown {
   try {

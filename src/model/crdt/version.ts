@@ -79,10 +79,11 @@ export function versionOf(
   { value, time, stamp }: Written,
   expiryOf: (ttl: Ttl) => Expiry,
 ): Version {
-  const digest = hash('sha1', JSON.stringify([key, value, time, entity]), 'buffer')
-  const bits = digest.readInt32BE()
+  // A digest as a string is cheaper than one as a buffer, which is allocated outside the heap.
+  const digest = hash('sha1', JSON.stringify([key, value, time, entity]), 'hex')
+  const bits = Number.parseInt(digest.slice(0, 8), 16) | 0
   const writer = stamp?.writer ?? noWriter
-  const serial = stamp?.serial ?? digest.readUIntBE(4, 6)
+  const serial = stamp?.serial ?? Number.parseInt(digest.slice(8, 20), 16)
   if (value === null) return { kind: 'deletion', entity, time, writer, serial, hash: bits }
 
   const isBound = stamp?.isBound ?? false
