@@ -44,6 +44,12 @@ export interface BridgeOptions {
   readonly log: Log
 }
 
+interface StopOptions {
+  readonly returns?: boolean
+  /** How long Asterisk may take to accept the withdrawals. */
+  readonly withdrawMs?: number
+}
+
 /** Plain data that can be printed as JSON. */
 export interface BridgeStatus {
   readonly mode: 'bridge' | 'observe'
@@ -156,8 +162,8 @@ export class Bridge {
    * Withdraws from Asterisk what it was sent, so that no lamp stays on. Before a planned restart,
    * with `returns`, it leaves everything as it is: the next start withdraws what is stale.
    */
-  async stop({ returns = false }: { readonly returns?: boolean } = {}): Promise<void> {
-    if (!returns) await this.#devices.withdrawAll()
+  async stop({ returns = false, withdrawMs = 10_000 }: StopOptions = {}): Promise<void> {
+    if (!returns) await this.#devices.withdrawAll(withdrawMs)
 
     this.#cancelDiskRetries?.()
     this.#cancelJoinWait?.()

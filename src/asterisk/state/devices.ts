@@ -17,8 +17,8 @@ import { DeviceFilter, noState, type DeviceContext } from './device-context.ts'
 import { LocalDevices } from './local-devices.ts'
 import { RemoteDevices } from './remote-devices.ts'
 
-/** A stop waits this long for Asterisk to accept the withdrawals. */
-const withdrawal = { timeoutMs: 10_000, pollMs: 10 }
+/** A stop looks at this interval whether Asterisk has accepted the withdrawals. */
+const withdrawalPollMs = 10
 
 export interface DevicesOptions {
   readonly node: Node
@@ -84,17 +84,21 @@ export class Devices implements Reconciler {
   }
 
   /** Stops, and withdraws from Asterisk all states but those of shared switches. */
-  async withdrawAll(): Promise<void> {
-    const { node, sentStates, link, clock } = this.#context
+  async withdrawAll(timeoutMs: number): Promise<void> {
+    const { node, sentStates, link, clock, log } = this.#context
     this.stop()
     for (const slot of sentStates.list()) {
       if (slot.entity === node.entity) this.#local.expectWithdrawal(slot.device)
       this.#remote.withdraw(slot)
     }
 
-    const deadline = clock.now() + withdrawal.timeoutMs
+    const deadline = clock.now() + timeoutMs
     while (link.publisher.pendingCount > 0 && clock.now() < deadline) {
-      await pause(clock, withdrawal.pollMs)
+      await pause(clock, withdrawalPollMs)
+    }
+    const { pendingCount } = link.publisher
+    if (pendingCount > 0) {
+      log.warn(`the stop cut off the withdrawal of ${pendingCount} device states from Asterisk`)
     }
   }
 

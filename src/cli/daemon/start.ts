@@ -45,6 +45,9 @@ const stopMaxMs = 9500
 /** Running hooks and HTTP requests get this much of that time, and leaving gets the rest. */
 const graceMs = 5000
 
+/** The wait for Asterisk ends this long after the signal, so that the node can still leave. */
+const withdrawnMs = 6000
+
 /** A node that stops for good waits at most this long until others have its lasting values. */
 const handOverMs = 3000
 
@@ -264,6 +267,7 @@ class Service {
    * servers.
    */
   async stop(isRestart: boolean): Promise<void> {
+    const withdrawnAt = performance.now() + withdrawnMs
     if (isRestart) this.#changeHook.save()
     this.#useHooks(undefined)
 
@@ -276,7 +280,7 @@ class Service {
 
     this.step = 'the last messages to Asterisk'
     const returnMs = isRestart ? this.#restart.begin() : 0
-    await this.#bridge?.stop({ returns: isRestart })
+    await this.#bridge?.stop({ returns: isRestart, withdrawMs: withdrawnAt - performance.now() })
 
     this.step = 'the last messages to other servers, or the last write to the disk'
     await this.#node.stop({ returnMs, handOverMs: isRestart ? 0 : handOverMs })
