@@ -15,6 +15,7 @@ import { Draft } from '../../src/cli/files/draft.ts'
 import { readRows } from '../../src/cli/import/formats.ts'
 import { lineOf, readInvitation } from '../../src/cli/join/invitation.ts'
 import { readAsteriskConf } from '../../src/cli/setup/inspect/asterisk-conf.ts'
+import { UndecodableError } from '../../src/cluster/feed/codec.ts'
 import { parseEntry } from '../../src/cluster/feed/entry.ts'
 import {
   GossipMessage,
@@ -73,7 +74,7 @@ const ofFile = (read: (file: string) => unknown, ...samples: Parser['samples']):
 const ofWire = (parse: Parser['parse'], hex: string): Parser => ({
   parse,
   samples: [Buffer.from(hex.replaceAll(' ', ''), 'hex')],
-  isOwnError: (error) => /end of array|out of Range|not valid for encoding/.test(String(error)),
+  isOwnError: (error) => error instanceof UndecodableError,
 })
 
 const ofRequest = (method: string, path: string, type: string, sample: string): Parser => ({
