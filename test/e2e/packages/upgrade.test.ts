@@ -1,0 +1,97 @@
+/** Two Debian servers with Asterisk get today's package in place of that of the last release. */
+import { execFile } from 'node:child_process'
+import { copyFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { describe, expect, test, type TestContext } from 'vitest'
+import { version } from '../../../src/cluster/version.ts'
+import { buildDebianPackage } from '../../support/bundle.ts'
+import { Lan } from '../../support/lan.ts'
+import { has, makeDirectory } from '../../support/machine.ts'
+import { root } from '../../support/manual-pages.ts'
+import { DebianSystem, debianWithAsterisk } from '../../support/pbx/debian.ts'
+import { revisions } from '../../support/releases.ts'
+import { pass } from '../../support/wait.ts'
+
+const directory = makeDirectory()
+const execute = promisify(execFile)
+
+/** The lamps 100 to 199 belong to pbx1, and 200 to 299 to pbx2. */
+const hints = Array.from(
+  { length: 200 },
+  (_, index) => `exten => ${100 + index},hint,Custom:${100 + index}\n`,
+)
+const asteriskFiles = {
+  'pjsip.conf': '[udp]\ntype = transport\nprotocol = udp\nbind = 0.0.0.0\n',
+  'modules.conf': '[modules]\nautoload = yes\nnoload = chan_sip.so\n',
+  'extensions.conf': `[default]\n${hints.join('')}`,
+  'manager.conf':
+    '[general]\nenabled = yes\nbindaddr = 127.0.0.1\n[test]\nsecret = test\nread = call\n',
+}
+
+async function buildPackages(): Promise<void> {
+  const script = `mkdir source; cd source; git -C "$1" archive "$2" | tar -x
+    ln -s "$1/node_modules"; npm run deb; mv *.deb ../earlier.deb`
+  await execute('sh', ['-ec', script, 'sh', root, revisions['0.6']], { cwd: directory })
+  await copyFile(join(root, await buildDebianPackage()), join(directory, 'today.deb'))
+}
+
+async function startEarlierServer(
+  t: TestContext,
+  host: string,
+  number: number,
+): Promise<DebianSystem> {
+  const debian = join(directory, `pbx${number}`)
+  await execute('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
+  await execute('cp', ['earlier.deb', 'today.deb', join(debian, 'srv')], { cwd: directory })
+  await writeFile(join(debian, 'etc/hostname'), `pbx${number}`)
+  for (const [name, text] of Object.entries(asteriskFiles)) {
+    await writeFile(join(debian, 'etc/asterisk', name), text)
+  }
+
+  const system = await DebianSystem.start(t, debian, host)
+  await system.run(
+    'apt-get install -y /srv/earlier.deb </dev/null && lampfield asterisk setup --yes',
+  )
+  await system.run(
+    `seq ${number}00 ${number}99 | xargs -I% asterisk -rx 'devstate change Custom:% INUSE'`,
+  )
+  return system
+}
+
+/** Returns a function that lists the extensions whose hints have changed since. */
+async function watchLamps(system: DebianSystem): Promise<() => string[]> {
+  const login = String.raw`Action: Login\r\nUsername: test\r\nSecret: test\r\n\r\n`
+  const events = system.spawn(
+    `bash -c 'exec 3<>/dev/tcp/127.0.0.1/5038; printf "${login}" >&3; cat <&3'`,
+  )
+  await expect.poll(events).toContain('Authentication accepted')
+  return () => events().match(/(?<=^Exten: )\d+/gm) ?? []
+}
+
+describe.runIf(has('root', 'ip', 'mmdebstrap'))('an upgrade of the package from 0.6.0', () => {
+  test('changes none of 200 lamps on two servers', { timeout: 900_000 }, async (t) => {
+    await buildPackages()
+    const systems: DebianSystem[] = []
+    for (const [index, host] of new Lan(t, 2).hosts.entries()) {
+      systems.push(await startEarlierServer(t, host, index + 1))
+    }
+    for (const system of systems) {
+      await expect
+        .poll(() => system.run('asterisk -rx "core show hints" | grep -c State:InUse'))
+        .toBe('200')
+    }
+    const watchers = await Promise.all(systems.map(watchLamps))
+
+    for (const system of systems) {
+      await system.run('apt-get install -y /srv/today.deb </dev/null')
+      await expect.poll(() => system.run('lampfield check --others 1')).toContain('all agree')
+      expect(await system.run('lampfield status || true')).toContain(version)
+      // A bridge withdraws what it takes for stale 5 s after its start.
+      await pass(7000)
+    }
+
+    await systems[0]!.run('asterisk -rx "devstate change Custom:100 RINGING"')
+    for (const changedLamps of watchers) await expect.poll(changedLamps).toEqual(['100'])
+  })
+})
