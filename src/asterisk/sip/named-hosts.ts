@@ -5,7 +5,7 @@
 import { lookup } from 'node:dns/promises'
 import { BlockList, isIP } from 'node:net'
 import type { Cancel, Clock } from '../../cluster/environment.ts'
-import { networkCards } from '../../cluster/network/interfaces.ts'
+import { interfaceTable } from '../../cluster/network/interfaces.ts'
 import type { Udp, UdpSocket } from './udp.ts'
 
 /** A container that is replaced has another address within seconds. */
@@ -19,7 +19,7 @@ const addressOf = async (host: string): Promise<string> =>
  * first network, which can be another one.
  */
 function addressTowards(peer: string, named: string): string {
-  const interfaces = Object.values(networkCards()).flatMap((infos = []) =>
+  const interfaces = Object.values(interfaceTable()).flatMap((infos = []) =>
     infos.filter(({ family }) => family === 'IPv4'),
   )
   const near = interfaces.flatMap(({ address, cidr }) => {

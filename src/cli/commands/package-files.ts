@@ -23,8 +23,8 @@ export function writePackageFiles(isFirstInstallation: boolean): void {
       'set Type=simple and WatchdogSec=0',
     )
   } else draft.write(dropInFile, undefined, 'delete it')
-  const { obstacles } = draft
-  if (obstacles.length > 0) throw new LampfieldError('file-invalid', obstacles.join('\n'))
+  const { blockers } = draft
+  if (blockers.length > 0) throw new LampfieldError('file-invalid', blockers.join('\n'))
   draft.apply()
   draft.commit()
 }

@@ -53,7 +53,7 @@ export class Draft {
   }
 
   /** A message for each change that cannot be made. */
-  get obstacles(): string[] {
+  get blockers(): string[] {
     return this.changes.flatMap((change) => {
       const refusal = refusalOf(change)
       const remedy = `Remove the cause, or make the change yourself: ${change.reasons.join('; ')}`

@@ -42,9 +42,9 @@ export function writeClusterConf(
     if (text !== before) {
       draft.write(config, inUtf8(text), `write ${added.map((line) => `"${line}"`).join(', ')}`)
     }
-    const { obstacles } = draft
-    if (obstacles.length > 0) {
-      throw new CommandError([...obstacles, 'Nothing was changed.'].join('\n'))
+    const { blockers } = draft
+    if (blockers.length > 0) {
+      throw new CommandError([...blockers, 'Nothing was changed.'].join('\n'))
     }
     draft.apply()
     const { settings, faults } = readConfiguration({ config, keyFile }, {})

@@ -5,7 +5,7 @@
 import { createPublicKey, generateKeyPairSync, sign, verify, type KeyObject } from 'node:crypto'
 import { publicKeyFromRaw } from '@libp2p/crypto/keys'
 import { peerIdFromPublicKey, peerIdFromString } from '@libp2p/peer-id'
-import { networkCards } from './interfaces.ts'
+import { interfaceTable } from './interfaces.ts'
 
 /**
  * The key of a running node. Its peer ID contains the public key, so that every node can check a
@@ -66,7 +66,7 @@ function publicKeyIn(peerId: string): KeyObject {
  * The address of the first network interface that has one of its own, as Asterisk chooses its
  * entity ID, or undefined.
  */
-export function interfaceEntityId(interfaces = networkCards()): string | undefined {
+export function interfaceEntityId(interfaces = interfaceTable()): string | undefined {
   const shared = new Set(['00:00:00:00:00:00', 'ff:ff:ff:ff:ff:ff', ...dockerAddresses(interfaces)])
   return Object.values(interfaces)
     .flatMap((infos = []) => infos.map(({ mac }) => mac))
@@ -77,7 +77,7 @@ export function interfaceEntityId(interfaces = networkCards()): string | undefin
  * The hardware addresses that Docker made from the IPv4 addresses of this container. A container on
  * another host has the same ones.
  */
-export function dockerAddresses(interfaces = networkCards()): string[] {
+export function dockerAddresses(interfaces = interfaceTable()): string[] {
   const hex = (part: string): string => Number(part).toString(16).padStart(2, '0')
   const infos = Object.values(interfaces).flatMap((each) => each ?? [])
   return infos

@@ -16,7 +16,7 @@ let known: InterfaceTable = {}
  * The interfaces that have a link and an address. To list them takes a file descriptor: while none
  * is free, the last list is returned.
  */
-export function networkCards(): InterfaceTable {
+export function interfaceTable(): InterfaceTable {
   try {
     known = networkInterfaces()
   } catch (error) {
@@ -27,7 +27,7 @@ export function networkCards(): InterfaceTable {
 }
 
 export function listInterfaces(): NetworkInterface[] {
-  return Object.entries(networkCards()).map(([name, infos = []]) => ({ name, infos }))
+  return Object.entries(interfaceTable()).map(([name, infos = []]) => ({ name, infos }))
 }
 
 /** Whether an IP address is in a subnet of this interface, or has it as its IPv6 zone. */

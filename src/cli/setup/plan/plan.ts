@@ -72,7 +72,7 @@ export async function planSetup(
     ...voicemailSettings,
   ])
 
-  findings.blockers.push(...checkNextStart(pbx, pjsipBefore), ...draft.obstacles)
+  findings.blockers.push(...checkNextStart(pbx, pjsipBefore), ...draft.blockers)
   return { pbx, draft, findings, settings, modules, isStorageUnknown }
 }
 
@@ -84,7 +84,7 @@ export function planUndo(running: RunningAsterisk, node: NodeConf): Plan {
   planNodeSettingsRemoval(draft, node)
   planPasswordRemoval(draft, node)
 
-  findings.blockers.push(...draft.obstacles)
+  findings.blockers.push(...draft.blockers)
   return { pbx, draft, findings, settings: node.settings, modules: [], isStorageUnknown: false }
 }
 

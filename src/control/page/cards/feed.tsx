@@ -29,7 +29,7 @@ export function Feed({ live, search }: SearchedProps): JSX.Element {
       >
         {(event) => (
           <li key={keyOf(event)}>
-            <time>{clockTime(event.timestamp)}</time> {describeFinding(event)}
+            <time>{clockTime(event.timestamp)}</time> {describeEvent(event)}
           </li>
         )}
       </List>
@@ -53,7 +53,7 @@ function partsOf(event: StreamedEvent): Findable {
     : { names: [event.key], server: event.entityName, state: event.value }
 }
 
-function describeFinding(event: StreamedEvent): JSX.Element {
+function describeEvent(event: StreamedEvent): JSX.Element {
   if (event.type === 'alarm') {
     return <span>{`${event.phase === 'over' ? 'Alarm cleared' : 'Alarm'}: ${event.sentence}`}</span>
   }
