@@ -26,7 +26,7 @@ export const memory: Suite = {
     }
 
     async function measure(row: Row, afterMs = restMs): Promise<void> {
- await sleep(afterMs)
+      await sleep(afterMs)
       for (const daemon of [writer, reader]) {
         row.add('resident (MB)', daemon.memory().residentBytes / 1e6)
         row.add('heap (MB)', (await daemon.heapBytes()) / 1e6)

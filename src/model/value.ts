@@ -101,7 +101,8 @@ export function frozenMap<Key, Value>(map: Map<Key, Value>): ReadonlyMap<Key, Va
       throw invalid('a snapshot cannot be changed: copy it with new Map(snapshot)')
     },
   }
-  return Object.defineProperties(map, { set: refusal, delete: refusal, clear: refusal })
+  Object.defineProperties(map, { set: refusal, delete: refusal, clear: refusal })
+  return Object.freeze(map)
 }
 
 /**

@@ -64,9 +64,12 @@ export class Author {
     const entry = own.get(channel.name, key)
     if (!isLasting(channel, key)) return entry?.value
 
-    const hasExpired =
-      entry?.stamp?.ttl !== undefined && lasting.valueOf(channel.name, key) === undefined
-    return hasExpired ? undefined : (entry?.value ?? undefined)
+    if (entry !== undefined && entry.stamp?.ttl === undefined) return entry.value ?? undefined
+
+    const shown = lasting.valueOf(channel.name, key)
+    if (entry !== undefined) return shown && entry.value
+    // The entry has left the feed if a wrong clock has hidden its value for a while.
+    return shown?.expiry !== undefined && shown.entity === own.entity ? shown.value : undefined
   }
 
   /** When the own entry of a key that is not lasting expires. */

@@ -49,7 +49,7 @@ export class Readiness {
   readonly #parts: ReadinessParts
   /** When this node was ready to meet others. */
   #startedAt = Number.POSITIVE_INFINITY
-  /** When it last asked a neighbour again. */
+  /** When it last asked its neighbours again. */
   #askedAt = Number.NEGATIVE_INFINITY
   #hasJoined = false
   #cancelLooks: Cancel = () => {}
@@ -107,15 +107,16 @@ export class Readiness {
     const sources = this.#possibleSources()
     const hasMetCluster = sources.some(({ sync }) => sync.stage === 'joined')
 
-    const awaited = sources.find(
+    const awaited = sources.filter(
       (member) => isAhead(member) || (!hasMetCluster && mayBringValues(member)),
     )
-    if (awaited !== undefined) {
-      const isDue = awaited.isConnected && now >= this.#askedAt + repeatMs
-      if (scheduler.isSyncing || !isDue) return
+    if (awaited.length > 0) {
+      if (scheduler.isSyncing || now < this.#askedAt + repeatMs) return
 
       this.#askedAt = now
-      scheduler.request('joining', awaited.peer)
+      for (const { peer, isConnected } of awaited) {
+        if (isConnected) scheduler.request('joining', peer)
+      }
       return
     }
 

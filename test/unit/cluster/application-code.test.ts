@@ -85,6 +85,7 @@ describe('a result of the library', () => {
     const [server] = await new VirtualCluster({ seed: 1 }).add(1)
     const snapshot = server!.node.snapshot('device_state') as Map<string, string>
     expect(() => snapshot.set('PJSIP/100', 'INUSE')).toThrow('a snapshot cannot be changed')
+    expect(Object.isFrozen(snapshot)).toBe(true)
   })
 })
 

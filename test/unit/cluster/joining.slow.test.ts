@@ -100,6 +100,26 @@ describe('a seed that never responds', () => {
   })
 })
 
+describe('servers that start together', () => {
+  test('are ready within a second', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const servers = await cluster.add(10)
+
+    await cluster.waitFor(() => servers.every(({ node }) => node.hasJoined()), 1000)
+  })
+
+  test('wait only briefly for a name server that is silent', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const servers = await cluster.add(2, { peers: ['pbx.example.com'] })
+    const silentDns = { lookUp: () => new Promise(() => {}) }
+    for (const server of servers) await server.stop()
+    for (const server of servers)
+      await server.start({}, () => Object.assign(server.network, silentDns))
+
+    await cluster.waitFor(() => servers.every(({ node }) => node.hasJoined()), 2500)
+  })
+})
+
 describe('settled()', () => {
   test('resolves when a new version accepts one more value, and reports the difference', async () => {
     const accepting = (...colours: string[]) =>

@@ -14,6 +14,9 @@ import { attemptsPerLong, type Dials } from './dials.ts'
  */
 const lookUpMs = { soon: 3000, usual: 30_000 }
 
+/** A name server that works answers within this time, also across a WAN link. */
+const answerMs = 1500
+
 export interface Seed extends Attempts {
   readonly address: string
   /** `configured` if the user gave the address, or a name that has it. */
@@ -27,6 +30,7 @@ export interface Seed extends Attempts {
 
 /** A host name that the user gave. */
 interface Name {
+  readonly givenAt: number
   /** Undefined until the first look-up has ended. */
   addresses: readonly string[] | undefined
   /** When the last look-up ended. Infinite during one. */
@@ -67,19 +71,21 @@ export class Seeds {
   get isConnecting(): boolean {
     const isOpening = (seed: Seed): boolean =>
       seed.peer === undefined ? !this.#isUnanswered(seed) : this.#clock.now() < seed.opensUntil
-    return this.#hasConfigured(isOpening)
+    return this.#unresolved().length > 0 || this.#hasConfigured(isOpening)
   }
 
   /**
    * Whether the first dial of a configured server is under way, or has reached one that is not
-   * among these neighbours yet. Unlike `isConnecting`, it is soon false for a dead address.
+   * among these neighbours yet. Unlike `isConnecting`, it is soon false for a dead address or
+   * name server.
    */
   isInFirstDial(neighbours: readonly string[]): boolean {
     const isOpening = ({ peer, failures, opensUntil }: Seed): boolean =>
       peer === undefined
         ? failures === 0
         : !neighbours.includes(peer) && this.#clock.now() < opensUntil
-    return this.#hasConfigured(isOpening)
+    const isNew = ({ givenAt }: Name): boolean => this.#clock.now() < givenAt + answerMs
+    return this.#unresolved().some(isNew) || this.#hasConfigured(isOpening)
   }
 
   replace(configured: readonly string[], remembered: readonly string[]): void {
@@ -87,7 +93,11 @@ export class Seeds {
     this.#remembered = remembered
 
     const hostNames = this.#network.lookUp === undefined ? [] : configured.filter(isName)
-    const newName = (): Name => ({ addresses: undefined, lookedUpAt: Number.NEGATIVE_INFINITY })
+    const newName = (): Name => ({
+      givenAt: this.#clock.now(),
+      addresses: undefined,
+      lookedUpAt: Number.NEGATIVE_INFINITY,
+    })
     this.#names = new Map(hostNames.map((given) => [given, this.#names.get(given) ?? newName()]))
     this.#rebuild()
   }
@@ -138,11 +148,13 @@ export class Seeds {
     return name === undefined ? [given] : name.addresses
   }
 
-  /** A name can have any seed until its first look-up has ended. */
+  /** The names whose first look-up has not ended. */
+  #unresolved(): Name[] {
+    return [...this.#names.values()].filter(({ addresses }) => addresses === undefined)
+  }
+
   #hasConfigured(matches: (seed: Seed) => boolean): boolean {
-    return this.#configured.some(
-      (given) => this.#addressesOf(given) === undefined || this.#seedsOf(given).some(matches),
-    )
+    return this.#configured.some((given) => this.#seedsOf(given).some(matches))
   }
 
   #seedsOf(given: string): Seed[] {

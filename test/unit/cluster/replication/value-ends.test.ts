@@ -113,3 +113,20 @@ describe('a lasting value with a signal', () => {
     expect(b.node.get(db, 'lock/1')).toBe('held')
   })
 })
+
+describe('own()', () => {
+  test('returns a value again that a wrong clock has hidden for a while', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [server] = await cluster.add(1, { channels: ['shared_db'] })
+    await server!.node.set('shared_db', 'desk/100', 'Ann', { ttlMs: 3_600_000 })
+
+    for (const [offsetMs, own] of [
+      [86_400_000, undefined],
+      [0, 'Ann'],
+    ] as const) {
+      server!.clockOffsetMs = offsetMs
+      await cluster.pass(15_000)
+      expect(server!.node.own('shared_db', 'desk/100')).toBe(own)
+    }
+  })
+})
