@@ -31,10 +31,9 @@ const savedAfterMs = 5000
  * Why a key is checked, which decides the time of a change that the check finds.
  *
  * - `lamp`: the lamp has announced a change, which happens now.
- * - `poll`: the change has happened since the previous read.
- * - `cluster`: the change has happened since the key last agreed with the cluster.
+ * - `comparison`: a poll or the cluster differs. The change has happened since the previous read.
  */
-type Trigger = 'lamp' | 'poll' | 'cluster'
+type Trigger = 'lamp' | 'comparison'
 
 export interface UserKeysOptions {
   readonly features: readonly UserFeature[]
@@ -57,7 +56,7 @@ export class UserKeys {
   readonly #options: UserKeysOptions
   /** Whether the lamp of each key is on. A filter in pjsip.conf can hide a lamp. */
   readonly #lamps = new Map<string, boolean>()
-  /** The trigger of each queued check. Default: `cluster`. */
+  /** The trigger of each queued check. Default: `comparison`. */
   readonly #triggers = new Map<string, Trigger>()
   /** The wall time at which each key was last read. */
   readonly #readAtMs = new Map<string, number>()
@@ -73,7 +72,7 @@ export class UserKeys {
     if (!link.isInStep || this.#parse(key) === undefined) return
 
     const { observed, unacknowledged } = ledger.get(key)
-    const clusterTime = cluster.timeOf(key)
+    const clusterTime = cluster.timeOfWinner(key)
     const action = actionOf({
       desired: this.#desired(key),
       observed,
@@ -90,7 +89,7 @@ export class UserKeys {
       case 'send':
       case 'await':
         // Only the reply to a check acknowledges a write.
-        return this.#ensureCheck(key, 'cluster')
+        return this.#ensureCheck(key, 'comparison')
       case 'leave':
         return
     }
@@ -107,7 +106,7 @@ export class UserKeys {
     this.#lamps.set(userKey.key, isOn)
 
     if (isLive) this.#enqueueCheck(userKey, 'lamp')
-    else if (isOn) this.#enqueueCheck(userKey, 'cluster')
+    else if (isOn) this.#enqueueCheck(userKey, 'comparison')
   }
 
   /** Reads each call target that is in use, and some of the other keys. */
@@ -130,7 +129,7 @@ export class UserKeys {
     const isUnused = observed === undefined && (value ?? off) === off && !this.#lamps.has(key)
     if (isUnused || !link.isInStep) return
 
-    if (observed === undefined || value !== observed) return this.#ensureCheck(key, 'poll')
+    if (observed === undefined || value !== observed) return this.#ensureCheck(key, 'comparison')
     this.#readAtMs.set(key, clock.wallMs())
     this.reconcile(key)
   }
@@ -149,7 +148,7 @@ export class UserKeys {
   onCaughtUp(): void {
     const { ledger, cluster } = this.#options
     this.#triggers.clear()
-    for (const key of [...ledger.keys(), ...cluster.keys()]) this.#ensureCheck(key, 'cluster')
+    for (const key of [...ledger.keys(), ...cluster.keys()]) this.#ensureCheck(key, 'comparison')
   }
 
   /** A check that is already queued keeps its trigger. */
@@ -169,7 +168,7 @@ export class UserKeys {
   #check(userKey: UserKey, done: () => void): Attempt {
     const { ledger, dialplan, link } = this.#options
     const { feature, user, key } = userKey
-    const trigger = this.#triggers.get(key) ?? 'cluster'
+    const trigger = this.#triggers.get(key) ?? 'comparison'
     this.#triggers.delete(key)
 
     // A key that was never read is read first.
@@ -213,7 +212,7 @@ export class UserKeys {
 
     // The lamp can have announced the change while the check was in flight.
     const isLive = trigger === 'lamp' || this.#triggers.get(key) === 'lamp'
-    const notBeforeMs = trigger === 'poll' ? this.#readAtMs.get(key) : undefined
+    const notBeforeMs = this.#readAtMs.get(key)
     this.#readAtMs.set(key, clock.wallMs())
     this.#accept(key, { value, first: value, isLive, notBeforeMs })
   }

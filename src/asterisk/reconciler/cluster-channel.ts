@@ -88,6 +88,11 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
     return times.length === 0 ? undefined : Math.max(...times)
   }
 
+  /** The time of the value or the tombstone that decides a lasting key. */
+  timeOfWinner(key: string): number | undefined {
+    return this.#can('subscribe') ? this.#node.timeOfWinner(this.#name, key) : undefined
+  }
+
   /** Whether a lasting key was unset, and not merely never set. */
   hasTombstone(key: string): boolean {
     if (!this.#can('subscribe') || this.get(key) !== undefined) return false

@@ -51,7 +51,7 @@ export function verdictOf(report: Report, { observed, unacknowledged }: KeyRecor
  * 1. 104 forwards to 102 on both servers.
  * 2. She forwards to 202 on B. The lamp stays on, so Asterisk reports nothing.
  * 3. She cancels the forwarding on A.
- * 4. B wants to write that, and finds 202. It dates 202 just after step 1, and step 3 wins.
+ * 4. B wants to write that, and finds 202. It dates 202 to its last read of 102, and step 3 wins.
  */
 export function timeOfChange(report: Report, { syncedTime = 0 }: KeyRecord): number | undefined {
   return report.isLive ? undefined : Math.max(syncedTime + 1, report.notBeforeMs ?? 0)

@@ -45,8 +45,8 @@ const stopMaxMs = 9500
 /** Running hooks and HTTP requests get this much of that time, and leaving gets the rest. */
 const graceMs = 5000
 
-/** The wait for Asterisk ends this long after the signal, so that the node can still leave. */
-const withdrawnMs = 6000
+/** During the same time, a node that stops for good withdraws its states from Asterisk. */
+const withdrawMs = 6000
 
 /** A node that stops for good waits at most this long until others have its lasting values. */
 const handOverMs = 3000
@@ -267,23 +267,29 @@ class Service {
    * servers.
    */
   async stop(isRestart: boolean): Promise<void> {
-    const withdrawnAt = performance.now() + withdrawnMs
     if (isRestart) this.#changeHook.save()
     this.#useHooks(undefined)
 
-    // The node still replicates meanwhile, so this wait is no part of the time that it asks the
-    // others for. Hooks come first, because they can run commands.
-    this.step = 'hooks and HTTP requests'
-    const grace = AbortSignal.timeout(graceMs)
-    await this.#hookRunner.stop(grace)
-    await this.#control?.stop(grace)
-
-    this.step = 'the last messages to Asterisk'
-    const returnMs = isRestart ? this.#restart.begin() : 0
-    await this.#bridge?.stop({ returns: isRestart, withdrawMs: withdrawnAt - performance.now() })
+    this.step = 'hooks, HTTP requests or the last messages to Asterisk'
+    let returnMs = 0
+    if (isRestart) {
+      // The node still replicates meanwhile, so this is no part of the time that it asks for.
+      await this.#finishClients()
+      returnMs = this.#restart.begin()
+      await this.#bridge?.stop({ returns: true })
+    } else {
+      await Promise.all([this.#finishClients(), this.#bridge?.stop({ withdrawMs })])
+    }
 
     this.step = 'the last messages to other servers, or the last write to the disk'
     await this.#node.stop({ returnMs, handOverMs: isRestart ? 0 : handOverMs })
+  }
+
+  /** Hooks come first, because they can run commands. */
+  async #finishClients(): Promise<void> {
+    const grace = AbortSignal.timeout(graceMs)
+    await this.#hookRunner.stop(grace)
+    await this.#control?.stop(grace)
   }
 
   /** Applies what can change while the node runs. Nothing changes if there are faults. */

@@ -15,7 +15,6 @@ import { Transaction } from './apply/transaction.ts'
 import { checkHints } from './check/hints.ts'
 import { checkQueueMembers } from './check/queues.ts'
 import { confirmPlan, printFailure, printPlan, printSuccess } from './dialog.ts'
-import { readHints } from './inspect/dialplan.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 import { ifServed, readBoundAddress } from './inspect/running-node.ts'
@@ -52,7 +51,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
     assertApplicable(plan)
   }
 
-  plan.findings.notes.push(...checkHints(await readHints()))
+  plan.findings.notes.push(...(await notesOnHints(plan)))
   const problems = await new Transaction(plan, client, stdout).connect()
   if (problems.length > 0) printFailure(stdout, problems)
   else printSuccess(stdout, plan, await verifyCluster(client))
@@ -74,6 +73,15 @@ async function disconnect({ options, terminal, client }: Call, node: NodeConf): 
   if (problems.length > 0) printFailure(stdout, problems)
   else stdout.write('Asterisk and Lampfield are not connected any more.\n')
   return problems.length === 0
+}
+
+async function notesOnHints({ settings }: Plan): Promise<string[]> {
+  try {
+    return await checkHints(settings)
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error
+    return [`The hints were not checked: ${error.message}`]
+  }
 }
 
 function assertApplicable({ findings: { blockers } }: Plan): void {

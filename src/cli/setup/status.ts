@@ -10,7 +10,6 @@ import type { Flags } from '../configuration/configuration.ts'
 import type { Change } from '../files/draft.ts'
 import { checkHints } from './check/hints.ts'
 import { checkLoopback } from './check/loopback.ts'
-import { readHints } from './inspect/dialplan.ts'
 import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { planSetup, type Plan } from './plan/plan.ts'
@@ -32,7 +31,11 @@ export async function asteriskStatus(
     const causes = await diagnose(undefined, flags, env)
     throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
-  return { ...status, problems: [...(await diagnose(status, flags, env)), ...status.problems] }
+  const causes = await diagnose(status, flags, env)
+  const hints = await ifInspectable(() =>
+    checkHints(new NodeConf(flags, env).settings, consoleTimeoutMs),
+  )
+  return { ...status, problems: [...causes, ...hints, ...status.problems] }
 }
 
 /** What the configuration of Asterisk needs, such as another setup, for "lampfield check". */
@@ -46,20 +49,21 @@ export async function setupAdvice(
     : []
 }
 
-/** Finds nothing if this user cannot inspect Asterisk, which is usual without root. */
-async function diagnose(
+function diagnose(
   status: BridgeStatus | undefined,
   flags: Flags,
   env: NodeJS.ProcessEnv,
 ): Promise<string[]> {
-  const findings: string[] = []
+  return ifInspectable(() => diagnoseConnection(status, new NodeConf(flags, env)))
+}
+
+/** Finds nothing if this user cannot inspect Asterisk, which is usual without root. */
+async function ifInspectable(inspect: () => Promise<string[]>): Promise<string[]> {
   try {
-    findings.push(...(await diagnoseConnection(status, new NodeConf(flags, env))))
-    findings.push(...checkHints(await readHints(consoleTimeoutMs)))
-    return findings
+    return await inspect()
   } catch (error) {
     const isExpected = error instanceof LampfieldError || error instanceof CommandError
-    if (isExpected || (error as NodeJS.ErrnoException).code === 'EACCES') return findings
+    if (isExpected || (error as NodeJS.ErrnoException).code === 'EACCES') return []
     throw error
   }
 }

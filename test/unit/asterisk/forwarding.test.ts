@@ -59,17 +59,32 @@ describe('a new forwarding target that the node discovers late', () => {
     expect(targetsOf(a, b)).toEqual([undefined, undefined])
   })
 
-  test('wins over an earlier *73 across a network partition', async () => {
+  test('wins over an earlier db del, also if its clock is behind', async () => {
     const [cluster, a, b] = await startPair()
-    cluster.hub.partition([a.server.name])
+    b.server.clockOffsetMs = -30_000
 
-    a.asterisk.setSwitch('forwarding', '104', '')
-    await cluster.pass(11_000)
-    b.asterisk.setSwitch('forwarding', '104', '202')
-    await cluster.pass(20_000)
-    cluster.hub.heal()
+    await a.node.unset('shared_db', 'CF/104')
+    await cluster.pass(12_000)
+    b.asterisk.setKey('forwarding', '104', '202')
     await cluster.pass(40_000)
 
     expect(targetsOf(a, b)).toEqual(['202', '202'])
   })
+
+  test.each([100, 20_000])(
+    'wins over an earlier *73 across a network partition that heals after %i ms',
+    async (healMs) => {
+      const [cluster, a, b] = await startPair()
+      cluster.hub.partition([a.server.name])
+
+      a.asterisk.setSwitch('forwarding', '104', '')
+      await cluster.pass(11_000)
+      b.asterisk.setSwitch('forwarding', '104', '202')
+      await cluster.pass(healMs)
+      cluster.hub.heal()
+      await cluster.pass(40_000)
+
+      expect(targetsOf(a, b)).toEqual(['202', '202'])
+    },
+  )
 })
