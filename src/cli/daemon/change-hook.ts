@@ -1,7 +1,7 @@
 /** `on_change`: decides for which changes of the cluster state a program runs, and in what order. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Log } from '../../cluster/environment.ts'
+import { settledOrAborted, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { eventNames } from '../../model/built-in-channels.ts'
 import { messageOf } from '../../model/error.ts'
@@ -16,7 +16,7 @@ const waitingMax = 10_000
 const joinMaxMs = 30_000
 
 /** States as the hook gets them, by channel and key with a space between. */
-type States = ReadonlyMap<string, string>
+type States = Map<string, string>
 
 interface Change {
   readonly before: string
@@ -40,7 +40,7 @@ export class ChangeHook {
   /** The next run of each device. Changes that come meanwhile are combined into it. */
   readonly #waiting = new Map<string, Change>()
   /** A device has one run at a time, so that its changes are reported in order. */
-  readonly #running = new Set<string>()
+  readonly #running = new Map<string, { readonly before: string; readonly ended: Promise<void> }>()
   #phase: Phase = { kind: 'starting' }
   #settings: Settings['hooks'] | undefined
   #matches: (key: string) => boolean = () => false
@@ -104,13 +104,20 @@ export class ChangeHook {
     }
   }
 
-  /** Saves the states that the hook has seen, for `resume`. Call it before the node stops. */
-  save(): void {
+  /**
+   * Starts no further run, and saves the states that the hook has seen, for `resume`. A run that has
+   * not ended by the deadline has seen nothing, and is repeated then.
+   */
+  async suspend(deadline: AbortSignal): Promise<void> {
+    const seen = this.#reportedStates()
+    this.use(undefined)
+
+    const runs = Array.from(this.#running.values(), ({ ended }) => ended)
+    await settledOrAborted(runs, deadline)
+    for (const [id, { before }] of this.#running) seen?.set(id, before)
+
     try {
       rmSync(this.#file, { force: true })
-      if (this.#settings?.onChange === undefined) return
-
-      const seen = this.#phase.kind === 'resuming' ? this.#phase.saved : this.#reportedStates()
       if (seen !== undefined) writeFileSync(this.#file, JSON.stringify([...seen]))
     } catch (error) {
       this.#warnOfMissedChanges(error)
@@ -121,14 +128,18 @@ export class ChangeHook {
     this.#log.warn(`on_change misses the changes during this restart: ${messageOf(error)}`)
   }
 
-  #reportedStates(): States {
+  #reportedStates(): States | undefined {
+    if (this.#settings?.onChange === undefined) return undefined
+    if (this.#phase.kind === 'resuming') return this.#phase.saved
+    if (this.#node.status !== 'running') return undefined
+
     const states = this.#currentStates()
     for (const [id, { before }] of this.#waiting) states.set(id, before)
     return states
   }
 
   /** The result includes keys outside `pattern`, because a restart can change that setting. */
-  #currentStates(): Map<string, string> {
+  #currentStates(): States {
     const states = new Map<string, string>()
     for (const { channel, subscribe } of this.#node.channels()) {
       if (!subscribe || !eventNames.some((name) => name === channel)) continue
@@ -159,12 +170,14 @@ export class ChangeHook {
       if (this.#running.has(id)) continue
 
       this.#waiting.delete(id)
-      this.#running.add(id)
       const args = [...channelAndKey(id), before, after]
-      void this.#runner.run({ program, args, cause: id, timeLimitS, isInitial }).finally(() => {
-        this.#running.delete(id)
-        this.#runWaiting()
-      })
+      const ended = this.#runner
+        .run({ program, args, cause: id, timeLimitS, isInitial })
+        .finally(() => {
+          this.#running.delete(id)
+          this.#runWaiting()
+        })
+      this.#running.set(id, { before, ended })
     }
   }
 }

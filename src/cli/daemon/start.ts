@@ -232,7 +232,7 @@ class Service {
     if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1', log), beatMs).unref()
   }
 
-  #useHooks(settings: Settings['hooks'] | undefined): void {
+  #useHooks(settings: Settings['hooks']): void {
     this.#changeHook.use(settings)
     this.#alarmHook.use(settings)
   }
@@ -267,18 +267,15 @@ class Service {
    * servers.
    */
   async stop(isRestart: boolean): Promise<void> {
-    if (isRestart) this.#changeHook.save()
-    this.#useHooks(undefined)
-
     this.step = 'hooks, HTTP requests or the last messages to Asterisk'
     let returnMs = 0
     if (isRestart) {
       // The node still replicates meanwhile, so this is no part of the time that it asks for.
-      await this.#finishClients()
+      await this.#finishClients(isRestart)
       returnMs = this.#restart.begin()
       await this.#bridge?.stop({ returns: true })
     } else {
-      await Promise.all([this.#finishClients(), this.#bridge?.stop({ withdrawMs })])
+      await Promise.all([this.#finishClients(isRestart), this.#bridge?.stop({ withdrawMs })])
     }
 
     this.step = 'the last messages to other servers, or the last write to the disk'
@@ -286,8 +283,12 @@ class Service {
   }
 
   /** Hooks come first, because they can run commands. */
-  async #finishClients(): Promise<void> {
+  async #finishClients(isRestart: boolean): Promise<void> {
     const grace = AbortSignal.timeout(graceMs)
+    this.#alarmHook.use(undefined)
+    if (isRestart) await this.#changeHook.suspend(grace)
+    else this.#changeHook.use(undefined)
+
     await this.#hookRunner.stop(grace)
     await this.#control?.stop(grace)
   }

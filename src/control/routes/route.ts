@@ -116,7 +116,8 @@ export async function untilJoined(node: Node): Promise<void> {
     await node.until(() => node.hasJoined(), { signal })
   } catch (cause) {
     if (!signal.aborted) throw cause
-    const message = 'the node is still fetching the values of the other servers: try again later'
+    const message =
+      'the node still waits for a peer, or for the values of the other servers: try again in a minute'
     throw new LampfieldError('not-running', message, { cause })
   }
 }

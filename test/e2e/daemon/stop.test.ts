@@ -59,6 +59,16 @@ describe('a stop', () => {
     await expect.poll(first.log).toContain('Custom:door: it was killed because the node stopped')
   })
 
+  test('for a restart repeats the hook that it has cut off', async (t) => {
+    const server = newServer(t, 'mkdir first && sleep 9; touch finished-$4')
+    const first = await server.start()
+    await server.triggerHook()
+
+    await first.stop('SIGUSR2')
+    await server.start()
+    await until(() => existsSync(join(server.data, 'finished-INUSE')))
+  })
+
   test('lets a quick hook finish', async (t) => {
     const server = newServer(t, 'sleep 1; touch finished')
     const daemon = await server.start()
