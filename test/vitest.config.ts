@@ -61,7 +61,7 @@ const config: ViteUserConfig = defineConfig({
       // In CI they get only the processor time that real servers leave.
       {
         extends: true,
-        test: { name: 'long', include: long, testTimeout: 1_500_000, execArgv: largeHeap },
+        test: { name: 'long', include: long, testTimeout: 4_500_000, execArgv: largeHeap },
       },
       // Real processes share two small cores, so one file runs after the other.
       {

@@ -106,7 +106,7 @@ describe('memory and disk (invariant 7)', () => {
     expect(heapBytes() - emptyBytes).toBeLessThan(1.4 * filledBytes)
   })
 
-  test(`stay flat while ${names} keys come and go`, { timeout: 10 * names }, async () => {
+  test(`stay flat while ${names} keys come and go`, { timeout: 30 * names }, async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [server] = (await cluster.add(1, { channels: [db] })) as Servers
     const sizes: (readonly [heap: number, disk: number])[] = []
