@@ -12,8 +12,8 @@ export interface Fault {
   readonly servers?: number
   /** The search begins at this seed, which has found the fault before. Default 1. */
   readonly seed?: number
-  /** For a fault that no history reaches: a part of the title of the test that finds it. */
-  readonly test?: string
+  /** For a fault that few histories reach: parts of the path and title of the test that finds it. */
+  readonly test?: { readonly file: string; readonly title: string }
 }
 
 export type Kind =
@@ -266,24 +266,10 @@ export const faults: Record<Kind, readonly Fault[]> = {
       seed: 4,
     },
     {
-      name: 'a node that has just started does not forward',
-      invariant: 8,
-      find: 'return message.signature.length > 0 &&',
-      replace: 'return this.#parts.clock.now() > memberlist.self.health.appearedAt + 60_000 &&',
-      seed: 31,
-    },
-    {
       name: 'each stall of a node starts its timeouts again',
       invariant: 5,
       find: 'this.#stalledMs += stallMs',
       replace: 'this.#stalledMs += stallMs + (stallMs > 200 ? 1700 : 0)',
-    },
-    {
-      name: 'a link that was quick once is never dialled with patience',
-      invariant: 1,
-      find: 'isLong ? limits.slowestMs',
-      replace: 'isLong && link === undefined ? limits.slowestMs',
-      seed: 40,
     },
     {
       name: 'the restart of any neighbour holds the states of a dead server',
@@ -307,13 +293,6 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'if (partner === undefined) return 1',
       replace: 'return 1',
     },
-    {
-      name: 'a check agrees whatever it has found',
-      invariant: 15,
-      find: 'agreed: isQuiet &&',
-      replace: 'agreed: true ||',
-      seed: 11,
-    },
   ],
   lasting: [
     {
@@ -324,24 +303,10 @@ export const faults: Record<Kind, readonly Fault[]> = {
       seed: 16,
     },
     {
-      name: 'retired versions are not on disk',
-      invariant: 12,
-      find: 'store.keepGrowth(channel, growth)',
-      replace: 'void 0',
-      seed: 98,
-    },
-    {
       name: 'a new write can be older than a forgotten deletion',
       invariant: 13,
       find: '?? 0, horizon)',
       replace: '?? 0)',
-    },
-    {
-      name: 'the end of a value deletes a later write',
-      invariant: 13,
-      find: 'key, winner.time + 1)',
-      replace: 'key, this.#nextTime(channel, key))',
-      seed: 116,
     },
     {
       name: 'the expiry is no part of the entry',
@@ -355,13 +320,6 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'expiresAt - this.#bases.earliest',
       replace: 'expiresAt - this.#bases.own',
       seed: 33,
-    },
-    {
-      name: 'a signal is lost in a restart',
-      invariant: 12,
-      find: 'if (winner.isBound &&',
-      replace: 'if (false &&',
-      seed: 164,
     },
     {
       name: 'a node relays only its own channels',
@@ -469,28 +427,70 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 12,
       find: 'this.#retireLostOwnEntry(key)',
       replace: '',
-      test: 'under release 0.4 does not return',
+      test: { file: 'agreement.slow', title: 'under release 0.4 does not return' },
     },
     {
       name: 'the checksum of a record is not verified',
       invariant: 17,
       find: '&& sum === sumOf(name, json)',
       replace: '',
-      test: 'a changed bit does not reach',
+      test: { file: 'damage.slow', title: 'a changed bit does not reach' },
     },
     {
       name: 'all values go to a node of release 0.4 in each sync',
       invariant: 7,
       find: 'exchanged.sentIn === state ||',
       replace: '',
-      test: 'comes to rest',
+      test: { file: 'agreement.slow', title: 'comes to rest' },
     },
     {
       name: 'a check compares only the feeds',
       invariant: 15,
       find: 'states.take(inquiry, result.header.shown ?? [])',
       replace: '[]',
-      test: 'names a key and both values',
+      test: { file: 'agreement.slow', title: 'names a key and both values' },
+    },
+    {
+      name: 'a node that has just started does not forward',
+      invariant: 8,
+      find: 'return message.signature.length > 0 &&',
+      replace: 'return this.#parts.clock.now() > memberlist.self.health.appearedAt + 60_000 &&',
+      test: { file: 'convergence.long', title: 'does not delay changes among 8' },
+    },
+    {
+      name: 'a link that was quick once is never dialled with patience',
+      invariant: 1,
+      find: 'isLong ? limits.slowestMs',
+      replace: 'isLong && link === undefined ? limits.slowestMs',
+      test: { file: 'convergence.long', title: 'reconnects after its round trip grows' },
+    },
+    {
+      name: 'a check agrees whatever it has found',
+      invariant: 15,
+      find: 'agreed: isQuiet &&',
+      replace: 'agreed: true ||',
+      test: { file: 'convergence.long', title: 'does not agree while' },
+    },
+    {
+      name: 'retired versions are not on disk',
+      invariant: 12,
+      find: 'store.keepGrowth(channel, growth)',
+      replace: 'void 0',
+      test: { file: 'value-ends', title: 'its tombstone is forgotten' },
+    },
+    {
+      name: 'the end of a value deletes a later write',
+      invariant: 13,
+      find: 'key, winner.time + 1)',
+      replace: 'key, this.#nextTime(channel, key))',
+      test: { file: 'value-ends', title: 'aborted behind a partition' },
+    },
+    {
+      name: 'a signal is lost in a restart',
+      invariant: 12,
+      find: 'if (winner.isBound &&',
+      replace: 'if (false &&',
+      test: { file: 'deletions.slow', title: 'even without persistence' },
     },
   ],
 }

@@ -48,7 +48,7 @@ function patternOf(find: string): RegExp {
 }
 
 /** Runs the test of a fault on sources that have it. Returns the assertion that fails. */
-async function findByTest({ find, replace, test = '' }: Fault): Promise<string | undefined> {
+async function findByTest({ find, replace, test }: Fault): Promise<string | undefined> {
   const env = {
     ...process.env,
     NO_COLOR: '1',
@@ -60,8 +60,9 @@ async function findByTest({ find, replace, test = '' }: Fault): Promise<string |
     'run',
     '--config',
     'test/simulation/mutants/vitest.config.ts',
+    test!.file,
     '-t',
-    test,
+    test!.title,
   ]
   const { stderr } = await promisify(execFile)('npx', words, { env }).catch(
     (failure: { stderr: string }) => failure,

@@ -20,8 +20,8 @@ const config: ViteUserConfig = defineConfig({
     },
   ],
   test: {
-    include: ['test/unit/cluster/**/{agreement,damage}{,.slow}.test.ts'],
-    testTimeout: 1_500_000,
+    include: ['test/unit/cluster/**/*.test.ts'],
+    testTimeout: 4_500_000,
   },
 })
 

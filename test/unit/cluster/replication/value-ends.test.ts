@@ -114,6 +114,40 @@ describe('a lasting value with a signal', () => {
   })
 })
 
+describe('a deletion', () => {
+  test('is final after a restart, although its tombstone is forgotten (invariant 12)', async () => {
+    const { cluster, a, b } = await startTwo({ deletionsMax: 0 })
+    await b.node.set(db, 'CF/104', '0170')
+    await cluster.pass(1000)
+    await b.stop()
+
+    await a.node.unset(db, 'CF/104')
+    await cluster.pass(70_000)
+    await a.stop()
+    await a.start()
+    await b.start()
+    await cluster.pass(5000)
+
+    expect([a, b].map(({ node }) => node.list(db))).toEqual([[], []])
+  })
+
+  test('by a signal that is aborted behind a partition spares a later write (invariant 13)', async () => {
+    const { cluster, a, b } = await startTwo()
+    const binding = new AbortController()
+    await a.node.set(db, 'CF/104', 'bound', { signal: binding.signal })
+    await cluster.pass(1000)
+
+    cluster.hub.partition([b.name])
+    await b.node.set(db, 'CF/104', 'later')
+    await cluster.pass(1000)
+    binding.abort()
+    cluster.hub.heal()
+    await cluster.pass(10_000)
+
+    expect([a, b].map(({ node }) => node.get(db, 'CF/104'))).toEqual(['later', 'later'])
+  })
+})
+
 describe('own()', () => {
   test('returns a value again that a wrong clock has hidden for a while', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
