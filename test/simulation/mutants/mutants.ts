@@ -427,7 +427,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 12,
       find: 'this.#retireLostOwnEntry(key)',
       replace: '',
-      test: { file: 'agreement.slow', title: 'under release 0.4 does not return' },
+      test: { file: 'agreement.slow', title: 'when only 0 later' },
     },
     {
       name: 'the checksum of a record is not verified',

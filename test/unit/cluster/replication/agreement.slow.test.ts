@@ -104,27 +104,30 @@ describe('a value that was replaced', () => {
     expect(shown).toEqual(['day'])
   })
 
-  test('under release 0.4 does not return when the deletion of its key is forgotten', async () => {
-    const { cluster, servers } = await startServers(3)
-    const [loser, winner] = servers
-    const today = loser.release
-    for (const server of servers) await restartAs(server, await libraryOf('0.4'))
-    await loser.node.set(db, 'site/mode', 'older')
-    await cluster.pass(5000)
-    await winner.node.set(db, 'site/mode', 'newer')
-    await cluster.pass(5000)
-    for (const server of servers) await restartAs(server, today)
-    await cluster.pass(10_000)
+  test.for([0, 10_000])(
+    'under release 0.4 does not return when only %i later deletions are remembered',
+    async (deletionsMax) => {
+      const { cluster, servers } = await startServers(3, { deletionsMax })
+      const [loser, winner] = servers
+      const today = loser.release
+      for (const server of servers) await restartAs(server, await libraryOf('0.4'))
+      await loser.node.set(db, 'site/mode', 'older')
+      await cluster.pass(5000)
+      await winner.node.set(db, 'site/mode', 'newer')
+      await cluster.pass(5000)
+      for (const server of servers) await restartAs(server, today)
+      await cluster.pass(10_000)
 
-    await loser.stop()
-    await winner.node.unset(db, 'site/mode')
-    await cluster.pass(1000)
-    await setAndDelete(cluster, winner, 10_100)
-    await loser.start()
+      await loser.stop()
+      await winner.node.unset(db, 'site/mode')
+      await cluster.pass(1000)
+      await setAndDelete(cluster, winner, deletionsMax * 1.01)
+      await loser.start()
 
-    await cluster.pass(20_000)
-    expect(shownBy(servers, 'site/mode')).toEqual([undefined, undefined, undefined])
-  })
+      await cluster.pass(20_000)
+      expect(shownBy(servers, 'site/mode')).toEqual([undefined, undefined, undefined])
+    },
+  )
 })
 
 describe('a cluster with release 0.4', () => {
