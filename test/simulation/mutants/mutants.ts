@@ -41,7 +41,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'Math.max(clock.wallMs(), store.incarnation + 1)',
       replace: 'clock.wallMs()',
       servers: 3,
-      seed: 6,
+      seed: 13,
     },
     {
       name: 'a feed counts before it is complete',
@@ -66,7 +66,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 10,
       find: 'isRestart ? health.evidenceAt',
       replace: 'false ? health.evidenceAt',
-      seed: 10,
+      seed: 12,
     },
     {
       name: 'compaction forgets entries',
@@ -79,7 +79,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 7,
       find: 'this.#writeCount >',
       replace: 'false && this.#writeCount >',
-      seed: 7,
+      seed: 8,
     },
     {
       name: 'only the last value of a message is published',
@@ -94,7 +94,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       replace:
         "if (via === 'sync') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' }); else if (true) return;",
       servers: 3,
-      seed: 8,
+      seed: 26,
     },
     {
       name: 'updates are applied without a look at their hash',
@@ -109,7 +109,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'if (message.peer === neighbour) return true',
       replace: 'return true',
       servers: 3,
-      seed: 5,
+      seed: 9,
     },
     {
       name: 'a new value can be older than the one that it replaces',
@@ -138,14 +138,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'if (wasLive && !isLive) this.#liveCount -= 1',
       replace: '',
       servers: 3,
-      seed: 3,
-    },
-    {
-      name: 'a new server does not get the values that outlived their servers',
-      invariant: 1,
-      find: 'if (buckets.length > 0) await',
-      replace: 'if (false) await',
-      seed: 3,
+      seed: 8,
     },
     {
       name: 'the newest value of another server is not on disk',
@@ -176,14 +169,6 @@ export const faults: Record<Kind, readonly Fault[]> = {
       replace: 'true',
       servers: 3,
       seed: 4,
-    },
-    {
-      name: 'a server is ignored when another one has filled the limit of entries',
-      invariant: 10,
-      find: 'const overdraft = 2',
-      replace: 'const overdraft = 1',
-      servers: 3,
-      seed: 20,
     },
     {
       name: 'a wrong clock is not named',
@@ -277,7 +262,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: "if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
       replace:
         "const any = around.others().find((each) => isLive(each) && each.returnsAt !== undefined); if (any && !member.isConnected) return { reason: 'relay-restarts', until: deadlinesOf(any, around).deadAt }; if (member.path.kind !== 'relayed' || !isLive(member.path.relay)) return undefined",
-      seed: 2,
+      seed: 3,
     },
     {
       name: 'a change that needs no forwarding is not signed, so its copy cannot be passed on',
@@ -292,6 +277,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 14,
       find: 'if (partner === undefined) return 1',
       replace: 'return 1',
+      seed: 11,
     },
   ],
   lasting: [
@@ -307,6 +293,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 13,
       find: '?? 0, horizon)',
       replace: '?? 0)',
+      seed: 62,
     },
     {
       name: 'the expiry is no part of the entry',
@@ -319,7 +306,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 13,
       find: 'expiresAt - this.#bases.earliest',
       replace: 'expiresAt - this.#bases.own',
-      seed: 33,
+      seed: 89,
     },
     {
       name: 'a node relays only its own channels',
@@ -374,6 +361,12 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 19,
       find: "isFetching ? 'fetching'",
       replace: "false ? 'fetching'",
+    },
+    {
+      name: 'a new server does not get the values that outlived their servers',
+      invariant: 1,
+      find: 'if (buckets.length > 0) await',
+      replace: 'if (false) await',
     },
   ],
   scenes: [
@@ -491,6 +484,13 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'if (winner.isBound &&',
       replace: 'if (false &&',
       test: { file: 'deletions.slow', title: 'even without persistence' },
+    },
+    {
+      name: 'a server is ignored when another one has filled the limit of entries',
+      invariant: 10,
+      find: 'const overdraft = 2',
+      replace: 'const overdraft = 1',
+      test: { file: 'limits-and-restarts', title: 'fills its share' },
     },
   ],
 }

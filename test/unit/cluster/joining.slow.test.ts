@@ -113,8 +113,9 @@ describe('servers that start together', () => {
     const servers = await cluster.add(2, { peers: ['pbx.example.com'] })
     const silentDns = { lookUp: () => new Promise(() => {}) }
     for (const server of servers) await server.stop()
-    for (const server of servers)
+    for (const server of servers) {
       await server.start({}, () => Object.assign(server.network, silentDns))
+    }
 
     await cluster.waitFor(() => servers.every(({ node }) => node.hasJoined()), 2500)
   })
