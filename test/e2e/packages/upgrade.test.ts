@@ -45,7 +45,12 @@ async function startEarlierServer(
   await execute('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
   await execute('cp', ['earlier.deb', 'today.deb', join(debian, 'srv')], { cwd: directory })
   await writeFile(join(debian, 'etc/hostname'), `pbx${number}`)
-  for (const [name, text] of Object.entries(asteriskFiles)) {
+  const changes = Array.from(
+    { length: 100 },
+    (_, index) => `devstate change Custom:${100 * number + index} INUSE = yes\n`,
+  )
+  const files = { ...asteriskFiles, 'cli.conf': `[startup_commands]\n${changes.join('')}` }
+  for (const [name, text] of Object.entries(files)) {
     await writeFile(join(debian, 'etc/asterisk', name), text)
   }
 
@@ -53,10 +58,16 @@ async function startEarlierServer(
   await system.run(
     'apt-get install -y /srv/earlier.deb </dev/null && lampfield asterisk setup --yes',
   )
-  await system.run(
-    `seq ${number}00 ${number}99 | xargs -I% asterisk -rx 'devstate change Custom:% INUSE'`,
-  )
+  await restartSlowly(system)
   return system
+}
+
+/** A restart may take twice as long as the last one. After this one, load cannot fail the test. */
+async function restartSlowly(system: DebianSystem): Promise<void> {
+  const dropIns = '/run/systemd/system/lampfield.service.d'
+  await system.run(`set -e; mkdir -p ${dropIns}
+    printf '[Service]\\nExecStartPre=/bin/sleep 10\\n' >${dropIns}/slow.conf
+    systemctl daemon-reload; systemctl restart lampfield; rm ${dropIns}/slow.conf`)
 }
 
 /** Returns a function that lists the extensions whose hints have changed since. */
@@ -72,10 +83,10 @@ async function watchLamps(system: DebianSystem): Promise<() => string[]> {
 describe.runIf(has('root', 'ip', 'mmdebstrap'))('an upgrade of the package from 0.6.0', () => {
   test('changes none of 200 lamps on two servers', { timeout: 900_000 }, async (t) => {
     await buildPackages()
-    const systems: DebianSystem[] = []
-    for (const [index, host] of new Lan(t, 2).hosts.entries()) {
-      systems.push(await startEarlierServer(t, host, index + 1))
-    }
+    const { hosts } = new Lan(t, 2)
+    const systems = await Promise.all(
+      hosts.map((host, index) => startEarlierServer(t, host, index + 1)),
+    )
     for (const system of systems) {
       await expect
         .poll(() => system.run('asterisk -rx "core show hints" | grep -c State:InUse'))
@@ -89,6 +100,8 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('an upgrade of the package from 
       expect(await system.run('lampfield status || true')).toContain(version)
       // A bridge withdraws what it takes for stale 5 s after its start.
       await pass(7000)
+      const counts = watchers.map((changedLamps) => changedLamps().length)
+      expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([0, 0])
     }
 
     await systems[0]!.run('asterisk -rx "devstate change Custom:100 RINGING"')
