@@ -145,6 +145,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 2,
       find: 'isOnlyOwn ? [] :',
       replace: 'true ? [] :',
+      seed: 2,
     },
     {
       name: 'a machine that was set back to a snapshot does not notice it',
@@ -152,7 +153,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'this.#noticeRollback(header)',
       replace: '',
       servers: 3,
-      seed: 8,
+      seed: 14,
     },
     {
       name: 'what a machine published before it was set back counts again',
@@ -191,7 +192,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'if (this.isInStep) this.#deliver(key, { value, isLive: true }) else',
       replace:
         "if (this.isInStep || key.startsWith('PJSIP/')) this.#deliver(key, { value, isLive: true }); if (!this.isInStep)",
-      seed: 4,
+      seed: 8,
     },
     {
       name: 'the poll of an empty spool is news',
@@ -313,28 +314,28 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 1,
       find: 'this.#registers.size < channelsMax',
       replace: 'this.#parts.states.has(channel)',
-      seed: 24,
+      seed: 32,
     },
     {
       name: 'the time of a value begins when its message arrives',
       invariant: 16,
       find: 'const expiresAt = expiresAtOf(ttl, entry.time, estimateMs)',
       replace: 'const expiresAt = clock.wallMs() + ttl.ms',
-      seed: 8,
+      seed: 15,
     },
     {
       name: 'a restart moves the expiry time',
       invariant: 16,
       find: 'expiresAtOf(ttl, entry.time, estimateOnDisk(ttl, kept))',
       replace: 'this.#parts.clock.wallMs() + ttl.ms',
-      seed: 21,
+      seed: 28,
     },
     {
       name: 'a clock that is corrected leaves the values as they were',
       invariant: 16,
       find: 'this.#bases = bases',
       replace: '',
-      seed: 33,
+      seed: 42,
     },
   ],
   joins: [
@@ -349,6 +350,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 12,
       find: 'registers.hasRetired(stamp)',
       replace: 'false',
+      seed: 19,
     },
     {
       name: 'a sync with another new server makes a node ready',
@@ -361,6 +363,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 19,
       find: "isFetching ? 'fetching'",
       replace: "false ? 'fetching'",
+      seed: 2,
     },
     {
       name: 'a new server does not get the values that outlived their servers',

@@ -122,9 +122,12 @@ describe('a value that was replaced', () => {
       await winner.node.unset(db, 'site/mode')
       await cluster.pass(1000)
       await setAndDelete(cluster, winner, deletionsMax * 1.01)
+      const shown: unknown[] = []
+      recordInto(shown)(winner.node)
       await loser.start()
 
       await cluster.pass(20_000)
+      expect(shown).not.toContain('older')
       expect(shownBy(servers, 'site/mode')).toEqual([undefined, undefined, undefined])
     },
   )
