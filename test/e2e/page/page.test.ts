@@ -318,9 +318,11 @@ describe('the page', () => {
     // The first comparison of the servers is the last request of a page that loads.
     await page.locator('#agreement[data-tone]').waitFor()
 
+    // The browser fetches the icon by itself, and its refusal would open a dialog over the page.
+    await page.waitForTimeout(5000)
+
     await useToken('the-other-token-is-secret')
-    // The browser shows its dialog where `Basic` is offered. Just after a login it can still be
-    // fetching the icon.
+    // The browser shows its dialog where `Basic` is offered.
     const challenges: (string | undefined)[] = []
     page.on('response', (response) => {
       if (response.status() === 401 && response.url().includes('/api/')) {
