@@ -128,9 +128,8 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'an acknowledged value is not on disk',
       invariant: 8,
-      find: 'this.#keep(`entry/${channel.name}/`,',
-      replace:
-        'this.#keptKeysOf(`entry/${channel.name}/`).size % 4 !== 3 && this.#keep(`entry/${channel.name}/`,',
+      find: "this.#keep('entry',",
+      replace: "this.#keptKeysOf(channel.name).entry.size % 4 !== 3 && this.#keep('entry',",
     },
     {
       name: 'names that do not exist any more count as entries',
@@ -421,7 +420,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'an own value of release 0.4 that has lost is not retired',
       invariant: 12,
-      find: 'this.#retireLostOwnEntry(key)',
+      find: 'this.#retireLostOwnEntry(key, ownEntry)',
       replace: '',
       test: { file: 'agreement.slow', title: 'when only 0 later' },
     },

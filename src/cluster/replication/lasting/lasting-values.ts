@@ -125,7 +125,7 @@ export class LastingValues {
 
       for (const [key, kept] of store.takeVersions(channel)) {
         const isAdded = kept.map((each) => registers.add(key, this.#restored(key, each)))
-        if (isAdded.includes(false)) this.#store({ channel, key })
+        if (isAdded.includes(false)) this.#store({ channel, key }, this.#own.get(channel, key))
         this.#show({ channel, key })
       }
     }
@@ -168,7 +168,7 @@ export class LastingValues {
     const own = this.#own
     const entry = own.get(key.channel, key.key)
     if (entry !== undefined) this.#add(key, this.#versionOf(key.key, own.entity, entry, age))
-    this.#commit(key, own.entity)
+    this.#commit(key, own.entity, entry)
   }
 
   /** Yields for each key that loses a version. */
@@ -251,10 +251,10 @@ export class LastingValues {
 
   // Effects
 
-  #commit(key: Key, by: EntityId): void {
+  #commit(key: Key, by: EntityId, ownEntry = this.#own.get(key.channel, key.key)): void {
     if (this.#isStopped) return
-    this.#retireLostOwnEntry(key)
-    this.#store(key)
+    this.#retireLostOwnEntry(key, ownEntry)
+    this.#store(key, ownEntry)
     this.#show(key, by)
   }
 
@@ -262,25 +262,23 @@ export class LastingValues {
    * The registers do not retire a version without a stamp that loses against another such. But an
    * own entry stays in the feed, from where it would return once the key is deleted and forgotten.
    */
-  #retireLostOwnEntry(key: Key): void {
-    const own = this.#own
-    const entry = own.get(key.channel, key.key)
+  #retireLostOwnEntry(key: Key, entry: Written | undefined): void {
     if (entry === undefined || entry.stamp !== undefined || entry.value === null) return
     if (entry.time >= (this.#versionsOf(key)[0]?.time ?? Number.NEGATIVE_INFINITY)) return
 
-    const { serial } = this.#versionOf(key.key, own.entity, entry, { isLoose: true })
+    const { serial } = this.#versionOf(key.key, this.#own.entity, entry, { isLoose: true })
     Array.from(this.retire(key.channel, { writer: noWriter, first: serial, last: serial }))
   }
 
   /** Writes the versions of a key, unless the own entry is the only one: that is there already. */
-  #store({ channel, key }: Key): void {
+  #store({ channel, key }: Key, ownEntry: Written | undefined): void {
     const { states, store } = this.#parts
     const state = states.get(channel)
     if (state === undefined || !isPersistent(state.channel, key)) return
 
     const versions = this.#versionsOf({ channel, key })
     const isOwn = (version: Version): boolean =>
-      version.entity === this.#own.entity && isWrittenAs(version, this.#own.get(channel, key))
+      version.entity === this.#own.entity && isWrittenAs(version, ownEntry)
     const isOnlyOwn = versions.length === 1 && versions.every(isOwn)
     store.keepVersions(channel, key, isOnlyOwn ? [] : versions)
   }

@@ -3,14 +3,18 @@ import { hash } from 'node:crypto'
 import { digitsOf, type Dot } from '../../../model/crdt/version.ts'
 import type { OwnFeed } from '../../feed/own-feed.ts'
 
+/** A writer of this run, with what it is derived from. */
+interface Writer extends Pick<OwnFeed, 'entity' | 'continuedAfter'> {
+  readonly id: string
+}
+
 export class Stamper {
   readonly #own: OwnFeed
   readonly #name: string
   readonly #incarnation: number
   /** The last serial number in each channel. */
   readonly #serials = new Map<string, number>()
-  /** The writers of this run, by what they are derived from. */
-  readonly #writers = new Map<string, string>()
+  readonly #writers: Writer[] = []
 
   constructor(own: OwnFeed, name: string, incarnation: number) {
     this.#own = own
@@ -31,7 +35,7 @@ export class Stamper {
 
   /** Whether an earlier run of this server was this writer. */
   isEarlierRun(writer: string): boolean {
-    return writer.startsWith(this.#serverId()) && ![...this.#writers.values()].includes(writer)
+    return writer.startsWith(this.#serverId()) && this.#writers.every(({ id }) => id !== writer)
   }
 
   /** This ID is the same in each run of a server, and differs between the servers of a pair. */
@@ -42,10 +46,14 @@ export class Stamper {
   /** A restored disk gets a new writer, and so does a machine that notices its rollback. */
   #writer(): string {
     const { peer, entity, continuedAfter } = this.#own
+    const known = this.#writers.find(
+      (each) => each.entity === entity && each.continuedAfter === continuedAfter,
+    )
+    if (known !== undefined) return known.id
+
     const origin = `${peer} ${entity} ${this.#incarnation} ${continuedAfter}`
-    const writer =
-      this.#writers.get(origin) ?? this.#serverId() + hash('sha1', origin, 'base64url').slice(0, 8)
-    this.#writers.set(origin, writer)
-    return writer
+    const id = this.#serverId() + hash('sha1', origin, 'base64url').slice(0, 8)
+    this.#writers.push({ entity, continuedAfter, id })
+    return id
   }
 }
