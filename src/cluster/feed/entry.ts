@@ -39,8 +39,9 @@ export function parseEntry(text: string | undefined): Written | undefined {
   if (!text) return undefined
   try {
     return readEntry(JSON.parse(text))
-  } catch {
-    return undefined
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined
+    throw error
   }
 }
 

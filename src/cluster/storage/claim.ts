@@ -46,8 +46,10 @@ function fileOf(descriptor: number): string | undefined {
   try {
     const { dev, ino } = fstatSync(descriptor, { bigint: true })
     return `${dev}:${ino}`
-  } catch {
-    // The descriptor was closed meanwhile, as that of the listing itself always is.
-    return undefined
+  } catch (error) {
+    // The descriptor was closed meanwhile, as that of the listing itself always is, or belongs to
+    // another file system that fails. In both cases it is not the file that was just opened.
+    if ((error as NodeJS.ErrnoException).syscall === 'fstat') return undefined
+    throw error
   }
 }
