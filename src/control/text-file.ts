@@ -22,6 +22,9 @@ export interface TextFile {
  */
 const limits = { megabytes: 16, lines: 200_000 }
 
+/** A pipe delivers at most this much in one read. */
+const readBytes = 65_536
+
 const reasons: Readonly<Record<string, string>> = {
   ENOENT: 'there is no such file',
   EACCES: 'this user cannot read it',
@@ -88,17 +91,22 @@ export function readSecretFile(path: string, what: string): TextFile {
 
 /** The size of a device or a pipe is known only by reading it. */
 function readLimited(path: string): Uint8Array {
-  const bytes = Buffer.allocUnsafeSlow(limits.megabytes * 1e6 + 1)
+  const parts: Buffer[] = []
+  const buffer = Buffer.alloc(readBytes)
   const descriptor = openSync(path, 'r')
-  let length = 0
   try {
-    for (let count = 1; count > 0 && length < bytes.length; length += count) {
-      count = readSync(descriptor, bytes.subarray(length))
+    let length = 0
+    while (length <= limits.megabytes * 1e6) {
+      const count = readSync(descriptor, buffer)
+      if (count === 0) break
+
+      parts.push(Buffer.from(buffer.subarray(0, count)))
+      length += count
     }
   } finally {
     closeSync(descriptor)
   }
-  return within(limits, bytes.subarray(0, length))
+  return within(limits, Buffer.concat(parts))
 }
 
 function within({ megabytes, lines }: typeof limits, read: Buffer): Uint8Array {
