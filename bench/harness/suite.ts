@@ -89,3 +89,20 @@ export function counted(count: number, noun: string): string {
 export function planOfClusters(counts: readonly number[]): Plan {
   return { rows: counts.map((count) => counted(count, 'node')), nodesMax: Math.max(...counts) }
 }
+
+/** The plan and the run of such a curve. A size that fails is reported, and the next one follows. */
+export function byClusterSize(
+  countsOf: (sizes: Sizes) => readonly number[],
+  measure: (bench: Bench, row: Row, count: number) => Promise<void>,
+): Pick<Suite, 'plan' | 'run'> {
+  return {
+    plan: (sizes) => planOfClusters(countsOf(sizes)),
+
+    async run(bench) {
+      for (const count of countsOf(bench.sizes)) {
+        const row = bench.begin(counted(count, 'node'))
+        await row.attempt(() => measure(bench, row, count))
+      }
+    },
+  }
+}

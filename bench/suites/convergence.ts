@@ -1,6 +1,13 @@
 /** What convergence costs a node, in clusters that are too large to run on one machine. */
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
-import { counted, planOfClusters, type Row, type Sizes, type Suite } from '../harness/suite.ts'
+import {
+  byClusterSize,
+  counted,
+  type Bench,
+  type Row,
+  type Sizes,
+  type Suite,
+} from '../harness/suite.ts'
 
 function countsOf({ nodes, isQuick }: Sizes): readonly number[] {
   return nodes ?? (isQuick ? [3, 10, 25, 50] : [3, 10, 30, 100, 200])
@@ -11,18 +18,12 @@ export const convergence: Suite = {
     `What one node receives until the cluster has converged, after each node has changed ${counted(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
   network: 'simulated',
   axis: { label: 'simulated nodes', scale: 'linear' },
-  plan: (sizes) => planOfClusters(countsOf(sizes)),
-
-  async run(bench) {
-    for (const nodes of countsOf(bench.sizes)) {
-      const row = bench.begin(counted(nodes, 'node'))
-      const simulation = await Simulation.start(bench, { ...scenarioOf(bench.sizes), nodes })
-      await row.attempt(() => measureTraffic(simulation, row))
-    }
-  },
+  ...byClusterSize(countsOf, measureTraffic),
 }
 
-async function measureTraffic(simulation: Simulation, row: Row): Promise<void> {
+async function measureTraffic(bench: Bench, row: Row, nodes: number): Promise<void> {
+  const simulation = await Simulation.start(bench, { ...scenarioOf(bench.sizes), nodes })
+
   // The first round creates the keys, which takes more bytes than to change them.
   simulation.writeRound(0)
   await simulation.converge()

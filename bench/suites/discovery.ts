@@ -3,14 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
 import { assertFitsMachine } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
-import {
-  counted,
-  planOfClusters,
-  type Bench,
-  type Row,
-  type Sizes,
-  type Suite,
-} from '../harness/suite.ts'
+import { byClusterSize, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
 
 function countsOf({ nodes, isQuick }: Sizes): readonly number[] {
   return nodes ?? (isQuick ? [3] : [2, 4, 8])
@@ -21,14 +14,7 @@ export const discovery: Suite = {
     'The last node of a cluster starts without any address, and finds the others by mDNS. Times are from its start',
   network: 'namespaces',
   axis: { label: 'nodes', scale: 'log' },
-  plan: (sizes) => planOfClusters(countsOf(sizes)),
-
-  async run(bench) {
-    for (const count of countsOf(bench.sizes)) {
-      const row = bench.begin(counted(count, 'node'))
-      await row.attempt(() => measureCluster(bench, row, count))
-    }
-  },
+  ...byClusterSize(countsOf, measureCluster),
 }
 
 async function measureCluster(bench: Bench, row: Row, count: number): Promise<void> {

@@ -6,8 +6,8 @@ import { LoopbackHost } from '../harness/loopback-host.ts'
 import { assertFitsMachine, timeRound, timeSingleChanges } from '../harness/measures.ts'
 import { range } from '../harness/numbers.ts'
 import {
+  byClusterSize,
   counted,
-  planOfClusters,
   type Bench,
   type Row,
   type Sizes,
@@ -31,14 +31,7 @@ export const real: Suite = {
     `Time to converge. Each node is a process with ${counted(keys, 'key')}, and all share the ${counted(cores, 'core')} of this machine`,
   network: 'loopback',
   axis: { label: `nodes sharing ${counted(cores, 'core')}`, scale: 'log' },
-  plan: (sizes) => planOfClusters(countsOf(sizes)),
-
-  async run(bench) {
-    for (const count of countsOf(bench.sizes)) {
-      const row = bench.begin(counted(count, 'node'))
-      await row.attempt(() => measureCluster(bench, row, count))
-    }
-  },
+  ...byClusterSize(countsOf, measureCluster),
 }
 
 async function measureCluster(bench: Bench, row: Row, count: number): Promise<void> {
