@@ -57,7 +57,7 @@ export interface BridgeStatus {
   readonly sipListen: string
   /** Whether Asterisk responds. */
   readonly connected: boolean
-  /** Of devices and mailboxes, the state of the link that is behind. */
+  /** Devices and mailboxes have a link each. This is the state of the one that is behind. */
   readonly link: LinkState
   /** Whether a device state that the node sent to Asterisk came back: states flow both ways. */
   readonly roundTrip: boolean

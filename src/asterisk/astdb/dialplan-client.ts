@@ -11,11 +11,11 @@ import type { SipSocket } from '../sip/socket.ts'
 
 export interface DialplanCall {
   readonly extension: string
-  /** They are joined with slashes. */
+  /** The arguments are joined with slashes. */
   readonly args: readonly string[]
   /** Asterisk has accepted or refused the call. */
   readonly onResponse: (isAccepted: boolean) => void
-  /** Given if the extension replies. It then gets a request ID before its arguments. */
+  /** An extension that replies to this callback gets a request ID before its arguments. */
   readonly onReply?: (result: string) => void
 }
 

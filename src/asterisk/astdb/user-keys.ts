@@ -126,7 +126,8 @@ export class UserKeys {
   #onPolled(key: string, value: string | undefined): void {
     const { ledger, link, clock } = this.#options
     const { observed } = ledger.get(key)
-    const isUnused = observed === undefined && (value ?? off) === off && !this.#lamps.has(key)
+    const isOff = (value ?? off) === off
+    const isUnused = isOff && observed === undefined && !this.#lamps.has(key)
     if (isUnused || !link.isInStep) return
 
     if (observed === undefined || value !== observed) return this.#ensureCheck(key, 'comparison')

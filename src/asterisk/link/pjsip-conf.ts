@@ -58,6 +58,7 @@ auth_type=userpass
 username=${escaped(credentials.username)}
 password=${escaped(credentials.password)}
 `
+  const authLine = credentials === undefined ? '' : `\nauth=${name}-auth`
   // Asterisk would look up a name only once, and a container changes its address.
   const hasAddress = isIP(settings.sipListen.host) > 0
   const identify = `
@@ -71,7 +72,7 @@ match=${matchOf(settings)}
 [${name}]
 type=endpoint
 identify_by=${hasAddress ? 'ip' : 'username'}
-message_context=${name}-switch${transportLine(transport)}${credentials === undefined ? '' : `\nauth=${name}-auth`}
+message_context=${name}-switch${transportLine(transport)}${authLine}
 ${hasAddress ? identify : ''}${auth}`
 }
 

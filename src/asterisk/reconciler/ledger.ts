@@ -10,7 +10,7 @@ export interface KeyRecord<Value extends string = string> {
    * the node has sent them. The newest is last.
    */
   readonly unacknowledged: readonly Value[]
-  /** Of an AstDB key: recent values, to which a crash of Asterisk can revert it. */
+  /** The recent values of an AstDB key, to which a crash of Asterisk can revert it. */
   readonly unsaved?: readonly Value[] | undefined
   /** The time of the cluster's newest entry when Asterisk last agreed with it. */
   readonly syncedTime?: number | undefined

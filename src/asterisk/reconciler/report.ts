@@ -12,7 +12,7 @@ export interface Report {
   readonly isLive: boolean
   /** The late reports of a key are merged into one. This is the value of the first. */
   readonly first?: string
-  /** Of a value that a poll has found: the wall time at which the key still had its old value. */
+  /** The wall time at which the key still had its old value, if a poll has found this one. */
   readonly notBeforeMs?: number | undefined
   /** Asterisk has read the value from a storage that other servers change too. */
   readonly isFromSharedStorage?: boolean

@@ -285,8 +285,8 @@ function withOpen<Result>(
 /** Whether all users can read a file, or its reader cannot. */
 export function lacksRights(file: string, reader: Rights): boolean {
   const { uid, gid, mode } = statSync(file)
-  return (
-    (mode & 0o007) !== 0 ||
-    !(reader.uid === -1 || uid === reader.uid || (gid === reader.gid && (mode & 0o040) !== 0))
-  )
+  const isOpenToAll = (mode & 0o007) !== 0
+  const isOwner = reader.uid === -1 || uid === reader.uid
+  const readsAsGroup = gid === reader.gid && (mode & 0o040) !== 0
+  return isOpenToAll || !(isOwner || readsAsGroup)
 }

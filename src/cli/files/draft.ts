@@ -102,12 +102,12 @@ export class Draft {
   ): void {
     const isSame = after === this.read(file)
     const earlier = this.#changes.get(file)
-    if (
-      isSame &&
-      (earlier !== undefined || options.secret === undefined || !lacksRights(file, options.secret))
-    ) {
-      return
-    }
+    if (isSame && earlier !== undefined) return
+
+    const { secret } = options
+    const changesOnlyRights = isSame && secret !== undefined && lacksRights(file, secret)
+    if (isSame && !changesOnlyRights) return
+
     const reasons = new Set([
       ...(earlier?.reasons ?? []),
       isSame ? 'keep other users from reading it' : reason,

@@ -3,6 +3,7 @@
  * That of prom-client 15 checks and hashes the labels for each change.
  */
 import type { Node } from '../../cluster/node.ts'
+import type { NodeEvents } from '../../cluster/views.ts'
 import type { History } from '../events/history.ts'
 
 const name = 'lampfield_change_seconds'
@@ -32,27 +33,21 @@ export class Delays {
     const startedAt = clock.wallMs()
     /** What a server reports when it joins or is back can be old. */
     const backSince = new Map<string, number>()
-    node.addEventListener(
-      'member',
-      ({ detail: { entity, from, to } }) =>
-        void (to === 'alive' && from !== 'suspect' && backSince.set(entity, clock.wallMs())),
-      { signal },
-    )
-    node.addEventListener(
-      'entry',
-      ({ detail: { entity, value, time } }) => {
-        if (
-          value === undefined ||
-          entity === node.entity ||
-          time < (backSince.get(entity) ?? startedAt)
-        ) {
-          return
-        }
-        const delayMs = clock.wallMs() - time
-        if (delayMs <= delayMaxMs) this.#count(entity, Math.max(0, delayMs))
-      },
-      { signal },
-    )
+
+    const onMember = ({ entity, from, to }: NodeEvents['member']): void => {
+      if (to === 'alive' && from !== 'suspect') backSince.set(entity, clock.wallMs())
+    }
+
+    const onEntry = ({ entity, value, time }: NodeEvents['entry']): void => {
+      if (value === undefined || entity === node.entity) return
+      if (time < (backSince.get(entity) ?? startedAt)) return
+
+      const delayMs = clock.wallMs() - time
+      if (delayMs <= delayMaxMs) this.#count(entity, Math.max(0, delayMs))
+    }
+
+    node.addEventListener('member', ({ detail }) => onMember(detail), { signal })
+    node.addEventListener('entry', ({ detail }) => onEntry(detail), { signal })
   }
 
   /** In the text format of Prometheus. */
@@ -76,7 +71,8 @@ export class Delays {
   #count(entity: string, delayMs: number): void {
     let series = this.#byEntity.get(entity)
     if (series === undefined) {
-      this.#byEntity.set(entity, (series = { counts: boundsMs.map(() => 0), sumMs: 0 }))
+      series = { counts: boundsMs.map(() => 0), sumMs: 0 }
+      this.#byEntity.set(entity, series)
     }
     series.counts[boundsMs.findIndex((ms) => delayMs <= ms)]! += 1
     series.sumMs += delayMs
