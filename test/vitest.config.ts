@@ -55,6 +55,8 @@ const config: ViteUserConfig = defineConfig({
           name: 'quick',
           include: ['test/**/*.test.ts'],
           exclude: [...slow, ...long, ...e2e],
+          // To load libp2p takes longer than most of these files, so they share their modules.
+          isolate: false,
         },
       },
       { extends: true, test: { name: 'slow', include: slow } },
