@@ -45,9 +45,9 @@ export function describeFinding(finding: Finding): string {
     case 'inactive-here':
       return `it uses the states of ${finding.server}, and this node does not`
     case 'behind-there':
-      return `it lacks ${finding.updates} updates of ${finding.server}`
+      return `it lacks ${countedUpdates(finding.updates)} of ${finding.server}`
     case 'behind-here':
-      return `this node lacks ${finding.updates} updates of ${finding.server}`
+      return `this node lacks ${countedUpdates(finding.updates)} of ${finding.server}`
     case 'unknown-servers':
       return `it uses the states of servers that this node does not know (${finding.count})`
     case 'lasting-values':
@@ -60,6 +60,8 @@ export function describeFinding(finding: Finding): string {
     }
   }
 }
+
+const countedUpdates = (count: number): string => (count === 1 ? '1 update' : `${count} updates`)
 
 const quoted = (text: string | undefined): string =>
   text === undefined ? 'nothing' : JSON.stringify(text)

@@ -186,6 +186,11 @@ export class ScriptedAsterisk {
     for (const [device, state] of this.#stored) this.own.set(device, state)
   }
 
+  /** A day passes in which the node does not use its publications. */
+  expirePublications(): void {
+    this.#tags.clear()
+  }
+
   /** `core reload` */
   reload(): void {
     for (const name of packages) this.#publish(name, { type: 'refresh' })

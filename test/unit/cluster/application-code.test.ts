@@ -1,5 +1,5 @@
 /** Neither the functions of an application nor what it does with results can disturb a node. */
-import { defineChannel } from 'lampfield'
+import { defineChannel, latestReducer } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 
@@ -43,6 +43,35 @@ describe('a function of a channel that throws for the key of another node', () =
       await cluster.waitFor(() => alarms().length === 0, 70_000)
     },
   )
+})
+
+describe('a reducer whose explanation throws', () => {
+  test.for([new Error('no words'), 'no words'])('is quoted by explain(): %s', async (error) => {
+    const explain = (): string => {
+      throw error
+    }
+    const channel = defineChannel({ ...notes, reducer: { ...latestReducer<string>(), explain } })
+    const [server] = await new VirtualCluster({ seed: 1 }).add(1, { channels: [channel] })
+    await server!.node.set(channel, 'a', 'x')
+    expect(server!.node.explain(channel, 'a').rule).toBe('The reducer throws "no words".')
+  })
+})
+
+describe('until()', () => {
+  test('rejects with the error of its condition', async () => {
+    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    await expect(server!.node.until(() => throwingForBad(true)('bad'))).rejects.toThrow(
+      'unexpected key',
+    )
+  })
+
+  test('rejects when its signal is aborted during the wait', async () => {
+    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    const controller = new AbortController()
+    const waiting = server!.node.until(() => false, { signal: controller.signal })
+    controller.abort()
+    await expect(waiting).rejects.toMatchObject({ code: 'aborted' })
+  })
 })
 
 describe('a result of the library', () => {

@@ -70,6 +70,32 @@ describe('the arguments of the library', () => {
     }
   })
 
+  test.for([
+    [/entriesMax is 0/, { entriesMax: 0 }],
+    [/has 32 bytes, and this one has 16/, { clusterKey: new Uint8Array(16) }],
+    [
+      /there are 20 cluster keys/,
+      { clusterKey: Array.from({ length: 20 }, () => new Uint8Array(32)) },
+    ],
+    [/mwi is given twice/, { channels: ['mwi', 'mwi'] }],
+    [/"lamps" is not a built-in channel/, { channels: ['lamps'] }],
+    [
+      /there are 17 channels/,
+      {
+        channels: Array.from({ length: 17 }, (_, index) =>
+          defineChannel({ name: `c${index}`, value: isFiniteNumber }),
+        ),
+      },
+    ],
+  ] as const)('are refused with %s', ([message, options]) => {
+    expect(() => createNode(options)).toThrow(refusal(message))
+  })
+
+  test('are refused with more than 1000 changes for roundTrips()', async () => {
+    const node = await startNode()
+    await expect(node.roundTrips({ changes: 1001 })).rejects.toThrow(refusal(/use 1 to 1000/))
+  })
+
   test('are refused by name if they have the wrong type', async () => {
     expect(() => createNode({ peers: 'pbx2' })).toThrow(
       refusal(/option peers of createNode must be an array of strings, and is a string/),
@@ -196,10 +222,49 @@ describe('defineChannel', () => {
     ])
   })
 
+  test('refuses the name of a built-in channel', () => {
+    expect(() => defineChannel({ name: 'mwi', value: isFiniteNumber })).toThrow(
+      refusal(/mwi is a built-in channel/),
+    )
+  })
+
   test('refuses a name with upper-case letters, and suggests one', () => {
     expect(() => defineChannel({ name: 'rateLimit', value: isFiniteNumber })).toThrow(
       refusal(/32 lower-case letters, digits.*rate_limit/),
     )
+  })
+})
+
+describe('a channel', () => {
+  const anything = defineChannel({ name: 'notes', value: () => true })
+
+  test('refuses a write if the node does not publish it', async () => {
+    const node = await startNode({ channels: [{ channel: anything, publish: false }] })
+    await expect(node.set('notes', 'a', 1)).rejects.toThrow('does not publish the channel notes')
+  })
+
+  test('refuses a read if the node does not subscribe to it', async () => {
+    const node = await startNode({ channels: [{ channel: anything, subscribe: false }] })
+    expect(() => node.get('notes', 'a')).toThrow('does not subscribe to the channel notes')
+  })
+
+  test('refuses a value above 4096 characters', async () => {
+    const node = await startNode({ channels: [anything] })
+    await expect(node.set('notes', 'a', 'x'.repeat(4095))).rejects.toMatchObject({
+      code: 'limit-reached',
+    })
+  })
+
+  test('refuses a deeply nested value without a stack overflow', async () => {
+    const node = await startNode({ channels: [anything] })
+    const value = JSON.parse('['.repeat(50_000) + ']'.repeat(50_000))
+    await expect(node.set('notes', 'a', value)).rejects.toThrow(refusal(/nested too deeply/))
+  })
+
+  test('refuses all values if its schema is asynchronous', async () => {
+    const schema = { '~standard': { version: 1, vendor: 'test', validate: async () => ({}) } }
+    const node = await startNode({ channels: [defineChannel({ name: 'notes', value: schema })] })
+    await expect(node.set('notes', 'a', 1)).rejects.toThrow(refusal(/must not be asynchronous/))
   })
 })
 

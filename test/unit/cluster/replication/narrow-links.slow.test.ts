@@ -35,6 +35,19 @@ async function longestLampMs(
 }
 
 describe('drain()', () => {
+  test('resolves when its node stops while a neighbour is silent', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 80 })
+    const [office] = await cluster.add(2, { channels, peers: ['server1'] })
+    await cluster.pass(5000)
+    cluster.hub.partition(['server1'])
+
+    await office!.node.set('shared_db', 'a/1', 'x')
+    const drained = office!.node.drain().then(() => 'drained')
+    await office!.stop({ handOverMs: 0 })
+    expect(await Promise.race([drained, cluster.pass(1)])).toBe('drained')
+  })
+
   test('keeps lamps within a second at 2 Mbit/s with a round trip of 1 ms', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond: 2000 })

@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import {
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -100,6 +101,30 @@ describe('a node on a full disk', () => {
   })
 })
 
+describe('a node without room for a copy of its store', () => {
+  test('starts empty with an alarm, and has its states after the next start', async (t) => {
+    const first = await start()
+    await first.set('device_state', 'Custom:kept', 'INUSE')
+    await first.stop()
+
+    const full = vi
+      .spyOn(ClassicLevel.prototype, 'open')
+      .mockRejectedValue(new Error('IO error: No space left on device'))
+    t.onTestFinished(() => full.mockRestore())
+    const second = await start()
+    expect(second.members()[0]!.alarms).toContainEqual(
+      expect.stringContaining('could not be read, because the disk was full'),
+    )
+
+    full.mockRestore()
+    await second.set('device_state', 'Custom:late', 'BUSY')
+    await second.stop()
+    const third = await start()
+    expect(third.list('device_state').map(({ key }) => key)).toEqual(['Custom:kept', 'Custom:late'])
+    expect(third.members()[0]!.alarms).toEqual([])
+  })
+})
+
 describe('the store', () => {
   test('persists the entity ID and only the Custom: states (invariant 8)', async () => {
     const first = await start()
@@ -156,6 +181,15 @@ describe('the store', () => {
       message: expect.stringContaining('restore a copy'),
     })
     expect(readdirSync(store)).toEqual(files)
+  })
+
+  test('of release 0.1 is reported as damaged at each start if its manifest is lost', async () => {
+    mkdirSync(join(directory, 'store'))
+    writeFileSync(join(directory, 'store/ACKNOWLEDGED'), '1')
+    writeFileSync(join(directory, 'store/CURRENT'), 'MANIFEST-000002\n')
+
+    await expect(start()).rejects.toMatchObject({ code: 'store-damaged' })
+    await expect(start()).rejects.toMatchObject({ code: 'store-damaged' })
   })
 
   test('raises an alarm for a changed bit in its log, until the next start', async () => {

@@ -1,0 +1,212 @@
+/** What the bridge does when its input, its files or its Asterisk are not as they should be. */
+import { createSocket } from 'node:dgram'
+import { once } from 'node:events'
+import { describe, expect, test } from 'vitest'
+import type { AsteriskSettings } from '../../../src/asterisk/settings.ts'
+import { formatSip } from '../../../src/asterisk/sip/message.ts'
+import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
+import { startServers } from '../../support/bridge/site.ts'
+import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+
+const nightLamp = 'Custom:DAYNIGHT10'
+
+/** A server with Asterisk, whose phone 100 is in use, and a second node without one. */
+async function startSite(settings: Partial<AsteriskSettings> = {}) {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [server, other] = await cluster.add(2, {
+    channels: ['device_state', 'mwi', 'shared_db'],
+    latestDevices: [nightLamp],
+    clusterKey: new Uint8Array(32),
+  })
+  await server!.stop()
+
+  const site = new VirtualSite(server!, settings)
+  await site.asterisk.start()
+  await site.startNode()
+  site.asterisk.set('PJSIP/100', 'INUSE')
+  await cluster.pass(5000)
+  return { cluster, site, other: other!.node }
+}
+
+describe('a SIP request that carries no state', () => {
+  function statusesFor(site: VirtualSite, datagram: string): number[] {
+    const sent: string[] = []
+    site.onEffect = (effect) => sent.push(effect)
+    site.receive(datagram, { host: '127.0.0.1', port: site.asterisk.port })
+    return sent.flatMap((effect) => /^send SIP\/2.0 (\d+)/.exec(effect)?.[1] ?? []).map(Number)
+  }
+
+  test.for([
+    ['OPTIONS', 200, 'presence'],
+    ['INVITE', 405, 'presence'],
+    ['PUBLISH', 489, 'presence'],
+    ['PUBLISH', 400, 'asterisk-devicestate'],
+  ] as const)('%s gets the status %i', async ([method, status, event]) => {
+    const { site } = await startSite()
+    const headers = Object.entries({
+      via: 'SIP/2.0/UDP 127.0.0.1:5060;branch=z9hG4bKtest',
+      from: '<sip:a@127.0.0.1>;tag=a',
+      to: '<sip:lampfield@127.0.0.1>',
+      'call-id': 'test',
+      cseq: `1 ${method}`,
+      'sip-if-match': 'lampfield',
+      event,
+    })
+    const request = formatSip(`${method} sip:lampfield@127.0.0.1 SIP/2.0`, headers, 'no JSON')
+    expect(statusesFor(site, request)).toEqual([status])
+  })
+
+  test('is counted and not answered if it is malformed', async () => {
+    const { site } = await startSite()
+    expect(statusesFor(site, 'hello')).toEqual([])
+    expect(site.bridge!.counts()['asterisk_malformed']).toBe(1)
+  })
+})
+
+describe('the SIP port', () => {
+  test('ends the start with a remedy if another program has it', async (t) => {
+    const [server] = await startServers(t, 1)
+    await server.stopNode()
+    await using socket = createSocket('udp4')
+    await once(socket.bind(server.settings.sipListen.port, '127.0.0.1'), 'listening')
+
+    await expect(server.startNode()).rejects.toMatchObject({
+      code: 'address-unusable',
+      message: expect.stringContaining('Choose another address with sip_listen'),
+    })
+  })
+})
+
+describe('a planned restart', () => {
+  test('continues with a warning if the disk is full', async () => {
+    const { cluster, site, other } = await startSite()
+    site.isDiskFull = true
+    await site.stopNode({ returns: true })
+    await site.startNode()
+    await cluster.pass(10_000)
+
+    expect(site.warnings).toContainEqual(expect.stringMatching(/cannot save the device.*ENOSPC/))
+    expect(other.get('device_state', 'PJSIP/100')).toBe('INUSE')
+  })
+
+  test('continues with a warning if the saved states are cut off', async () => {
+    const { cluster, site, other } = await startSite()
+    await site.stopNode({ returns: true })
+    site.disk.set('asterisk.journal.own', site.disk.get('asterisk.journal.own')!.slice(0, -5))
+    await site.startNode()
+    await cluster.pass(10_000)
+
+    expect(site.warnings).toEqual([expect.stringContaining('cannot restore the device states')])
+    expect(other.get('device_state', 'PJSIP/100')).toBe('INUSE')
+  })
+
+  test.for(['{"told":', '{}', 'null'])('skips the damaged journal record %s', async (record) => {
+    const { cluster, site, other } = await startSite()
+    await site.stopNode({ returns: true })
+    site.disk.set('asterisk.journal.counted', `+100@default\t${record}\n`)
+    await site.startNode()
+    site.asterisk.setMailbox('100@default', 2)
+
+    await cluster.waitFor(() => other.get('mwi', '100@default')?.newMessages === 2)
+    expect(site.errors).toEqual([])
+  })
+})
+
+describe('a stop', () => {
+  test('reports the states that an overloaded Asterisk keeps', async () => {
+    const { cluster, site, other } = await startSite()
+    await other.set('device_state', 'PJSIP/200', 'INUSE')
+    await cluster.pass(100)
+    site.asterisk.isOverloaded = true
+    await site.stopNode()
+
+    expect(site.warnings).toContainEqual(expect.stringContaining('cut off the withdrawal of 1'))
+  })
+})
+
+describe('an Asterisk that accepts states and reports none', () => {
+  test('is a problem until its first report', async () => {
+    const { cluster, site } = await startSite()
+    const hasProblem = () => site.bridge!.status().problems.join().includes('reports none')
+    await site.stopNode()
+    site.asterisk.filter = /^$/
+    await site.startNode()
+    await cluster.waitFor(hasProblem, 60_000)
+
+    site.asterisk.filter = /./
+    site.asterisk.set('PJSIP/100', 'NOT_INUSE')
+    await cluster.waitFor(() => !hasProblem())
+  })
+})
+
+describe('a report that Asterisk has given up', () => {
+  test('is fetched when its publication is overdue', async () => {
+    const { cluster, site, other } = await startSite()
+    site.asterisk.own.set('PJSIP/100', 'NOT_INUSE')
+    await cluster.pass(200_000)
+    expect(other.get('device_state', 'PJSIP/100')).toBe('NOT_INUSE')
+  })
+})
+
+describe('a publication that Asterisk has forgotten', () => {
+  test('begins anew without losing the state', async () => {
+    const { cluster, site, other } = await startSite()
+    await other.set('device_state', 'PJSIP/200', 'INUSE')
+    await cluster.pass(100)
+    site.asterisk.expirePublications()
+
+    await other.set('device_state', 'PJSIP/200', 'ONHOLD')
+    await cluster.waitFor(() => site.asterisk.device('PJSIP/200') === 'ONHOLD', 100)
+    expect(site.warnings).toEqual([])
+  })
+})
+
+describe('a shared day/night switch', () => {
+  test('causes one warning if the dialplan lacks it', async () => {
+    const { cluster, site, other } = await startSite()
+    site.asterisk.hasOldDialplan = true
+    for (const state of ['INUSE', 'NOT_INUSE'] as const) {
+      await other.set('device_state', nightLamp, state)
+      await cluster.pass(2000)
+    }
+    expect(site.warnings).toEqual([expect.stringContaining('do not follow the shared day/night')])
+  })
+
+  test('leaves its AstDB key alone in a state that is neither day nor night', async () => {
+    const { cluster, site, other } = await startSite()
+    for (const state of ['INUSE', 'RINGING'] as const) {
+      await other.set('device_state', nightLamp, state)
+      await cluster.pass(2000)
+    }
+    expect(site.asterisk.database.get('DAYNIGHT/C10')).toBe('NIGHT')
+  })
+})
+
+describe('a forwarding target with dialplan syntax', () => {
+  test('is a problem, and stays on its server', async () => {
+    const credentials = { username: 'node', password: 'secret' }
+    const { cluster, site, other } = await startSite({ follow: ['forwarding'], credentials })
+    site.asterisk.setSwitch('forwarding', '104', '102&103')
+    await cluster.pass(60_000)
+
+    expect(site.bridge!.status().problems).toEqual([
+      expect.stringContaining('CF/104 is not replicated'),
+    ])
+    expect(other.get('shared_db', 'CF/104')).toBeUndefined()
+  })
+})
+
+describe('an Asterisk that refuses the node', () => {
+  test.for([
+    [489, 'Load its module res_pjsip_publish_asterisk.so'],
+    [401, 'Compare username and password'],
+  ] as const)('with %i gets the remedy "%s"', async ([status, remedy]) => {
+    const credentials = { username: 'node', password: 'secret' }
+    const { cluster, site, other } = await startSite({ credentials })
+    site.asterisk.status = status
+    await other.set('device_state', 'PJSIP/200', 'INUSE')
+    await cluster.pass(5000)
+
+    expect(site.bridge!.status().problems).toContainEqual(expect.stringContaining(remedy))
+  })
+})

@@ -1,0 +1,89 @@
+/** Each way in which two nodes can differ has its finding. */
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { failSyncs, keepOnlyHeaders } from '../../../support/sync-faults.ts'
+
+async function startPair(optionsOfFirst = {}) {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [a] = await cluster.add(1, optionsOfFirst)
+  const [b] = await cluster.add(1)
+  await cluster.pass(3000)
+  return { cluster, a: a!, b: b! }
+}
+
+async function findingsOf({ cluster, node }: VirtualServer): Promise<string[]> {
+  const { agreed, members } = await cluster.letRun(node.check())
+  expect(agreed).toBe(false)
+  return members.flatMap(({ findings }) => findings)
+}
+
+describe('check() reports', () => {
+  test('a neighbour whose syncs fail, with the cause', async () => {
+    const { a } = await startPair()
+    failSyncs(a)
+    expect(await findingsOf(a)).toEqual([
+      expect.stringMatching(/does not answer.*stream was reset/),
+    ])
+  })
+
+  test('a server whose states only one of two nodes uses', async () => {
+    const { cluster, a, b } = await startPair({ entriesMax: 2 })
+    for (const number of [1, 2, 3]) await b.node.set('device_state', `PJSIP/${number}`, 'INUSE')
+    await cluster.pass(100)
+
+    expect(await findingsOf(a)).toContain('it uses the states of server2, and this node does not')
+    expect(await findingsOf(b)).toContain('it ignores the states of server2')
+  })
+
+  test('the updates and lasting values that a neighbour lacks', async () => {
+    const { a, b } = await startPair()
+    a.network.publish = () => {}
+    failSyncs(b)
+    await a.node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
+
+    const findings = await findingsOf(a)
+    expect(findings).toContain('it lacks 1 update of server1')
+    expect(findings).toContain('it has other lasting values in mwi than this node')
+  })
+
+  test('the updates that this node lacks', async () => {
+    const { a, b } = await startPair()
+    b.network.publish = () => {}
+    keepOnlyHeaders(a)
+    await b.node.set('device_state', 'PJSIP/100', 'INUSE')
+
+    expect(await findingsOf(a)).toContain('this node lacks 1 update of server2')
+  })
+
+  test('a server that only its neighbour knows', async () => {
+    const { cluster, a } = await startPair()
+    const handlers = a.network.handlers!
+    a.network.handlers = { ...handlers, onMessage: () => false, onDiscover() {} }
+    keepOnlyHeaders(a)
+    await cluster.add(1)
+    await cluster.pass(500)
+
+    expect(await findingsOf(a)).toContain(
+      'it uses the states of servers that this node does not know (1)',
+    )
+  })
+
+  test('a server that was discovered and cannot be reached', async () => {
+    const [alone] = await new VirtualCluster({ seed: 1 }).add(1)
+    await alone!.cluster.pass(3000)
+    alone!.network.handlers!.onDiscover('peer-2', ['/dns/server2/tcp/4001'])
+
+    expect(await findingsOf(alone!)).toEqual([
+      'it was discovered, and its states have not arrived yet',
+    ])
+  })
+})
+
+describe('roundTrips()', () => {
+  test('has no times for a member whose syncs fail', async () => {
+    const { cluster, a } = await startPair()
+    failSyncs(a)
+    const { members } = await cluster.letRun(a.node.roundTrips({ changes: 2 }))
+    expect(members).toMatchObject([{ name: 'server2', changeMs: [] }])
+  })
+})
