@@ -18,6 +18,12 @@ const joinMaxMs = 30_000
 /** States as the hook gets them, by channel and key with a space between. */
 type States = Map<string, string>
 
+/** The state that the hook saw last of each key. If its run was cut off, that is one of two. */
+type Seen = Map<string, readonly string[]>
+
+/** The file has a list of these. Earlier releases read only the first state. */
+type SeenTuple = readonly [id: string, ...states: string[]]
+
 interface Change {
   readonly before: string
   readonly after: string
@@ -28,7 +34,7 @@ type Phase =
   /** The node collects the states of the cluster. Each one runs the hook, marked as initial. */
   | { readonly kind: 'starting' }
   /** The same after a planned restart. No hook runs until all can be compared with the saved ones. */
-  | { readonly kind: 'resuming'; readonly saved: States | undefined }
+  | { readonly kind: 'resuming'; readonly saved: Seen | undefined }
   | { readonly kind: 'running' }
 
 export class ChangeHook {
@@ -40,7 +46,7 @@ export class ChangeHook {
   /** The next run of each device. Changes that come meanwhile are combined into it. */
   readonly #waiting = new Map<string, Change>()
   /** A device has one run at a time, so that its changes are reported in order. */
-  readonly #running = new Map<string, { readonly before: string; readonly ended: Promise<void> }>()
+  readonly #running = new Map<string, Change & { readonly ended: Promise<void> }>()
   #phase: Phase = { kind: 'starting' }
   #settings: Settings['hooks'] | undefined
   #matches: (key: string) => boolean = () => false
@@ -73,9 +79,10 @@ export class ChangeHook {
 
   /** Continues after a planned restart. Call it before the node starts. */
   resume(): void {
-    let saved: States | undefined
+    let saved: Seen | undefined
     try {
-      saved = new Map(JSON.parse(readFileSync(this.#file, 'utf8')) as [string, string][])
+      const tuples = JSON.parse(readFileSync(this.#file, 'utf8')) as SeenTuple[]
+      saved = new Map(tuples.map(([id, ...states]) => [id, states]))
       rmSync(this.#file)
     } catch (error) {
       // There is no file if the last run had no hook or was of an earlier release.
@@ -98,15 +105,15 @@ export class ChangeHook {
 
     const current = this.#currentStates()
     for (const id of new Set([...saved.keys(), ...current.keys()])) {
-      const before = saved.get(id) ?? ''
       const after = current.get(id) ?? ''
-      if (before !== after) this.#add(id, { before, after, isInitial: false })
+      const before = (saved.get(id) ?? ['']).find((state) => state !== after)
+      if (before !== undefined) this.#add(id, { before, after, isInitial: false })
     }
   }
 
   /**
    * Starts no further run, and saves the states that the hook has seen, for `resume`. A run that has
-   * not ended by the deadline has seen nothing, and is repeated then.
+   * not ended by the deadline may or may not have had its effect, so its key gets a run then.
    */
   async suspend(deadline: AbortSignal): Promise<void> {
     const seen = this.#reportedStates()
@@ -114,11 +121,14 @@ export class ChangeHook {
 
     const runs = Array.from(this.#running.values(), ({ ended }) => ended)
     await settledOrAborted(runs, deadline)
-    for (const [id, { before }] of this.#running) seen?.set(id, before)
+    for (const [id, { before, after }] of this.#running) seen?.set(id, [before, after])
 
     try {
       rmSync(this.#file, { force: true })
-      if (seen !== undefined) writeFileSync(this.#file, JSON.stringify([...seen]))
+      if (seen === undefined) return
+
+      const tuples = Array.from(seen, ([id, states]): SeenTuple => [id, ...states])
+      writeFileSync(this.#file, JSON.stringify(tuples))
     } catch (error) {
       this.#warnOfMissedChanges(error)
     }
@@ -128,14 +138,14 @@ export class ChangeHook {
     this.#log.warn(`on_change misses the changes during this restart: ${messageOf(error)}`)
   }
 
-  #reportedStates(): States | undefined {
+  #reportedStates(): Seen | undefined {
     if (this.#settings?.onChange === undefined) return undefined
     if (this.#phase.kind === 'resuming') return this.#phase.saved
     if (this.#node.status !== 'running') return undefined
 
     const states = this.#currentStates()
     for (const [id, { before }] of this.#waiting) states.set(id, before)
-    return states
+    return new Map(Array.from(states, ([id, state]) => [id, [state]]))
   }
 
   /** The result includes keys outside `pattern`, because a restart can change that setting. */
@@ -177,7 +187,7 @@ export class ChangeHook {
           this.#running.delete(id)
           this.#runWaiting()
         })
-      this.#running.set(id, { before, ended })
+      this.#running.set(id, { before, after, isInitial, ended })
     }
   }
 }

@@ -69,6 +69,17 @@ describe('a stop', () => {
     await until(() => existsSync(join(server.data, 'finished-INUSE')))
   })
 
+  test('for a restart reports a state that went back while its hook was cut off', async (t) => {
+    const server = newServer(t, 'touch from-$3-to-$4; mkdir first && sleep 9')
+    const first = await server.start()
+    await server.triggerHook()
+    await cli(['unset', 'Custom:door', '--data-dir', server.data])
+
+    await first.stop('SIGUSR2')
+    await server.start()
+    await until(() => existsSync(join(server.data, 'from-INUSE-to-')))
+  })
+
   test('lets a quick hook finish', async (t) => {
     const server = newServer(t, 'sleep 1; touch finished')
     const daemon = await server.start()
