@@ -170,7 +170,11 @@ export class Bridge {
     for (const reconciler of this.#reconcilers) reconciler.stop()
     this.#connection.close()
 
-    if (returns && this.#options.node.status === 'running') await this.#devices.saveForRestart()
+    if (this.#options.node.status === 'running') {
+      // The node can run for some more seconds, in which the states of phones would be frozen.
+      if (!returns) this.#devices.onAsteriskLost()
+      else await this.#devices.saveForRestart()
+    }
     await this.#store.close()
   }
 

@@ -113,6 +113,12 @@ describe('a planned restart', () => {
 })
 
 describe('a stop', () => {
+  test('leaves no frozen states in the cluster while the node waits for a hook', async () => {
+    const { cluster, site, other } = await startSite()
+    await cluster.letRun(site.bridge!.stop())
+    await cluster.waitFor(() => other.get('device_state', 'PJSIP/100') === undefined, 100)
+  })
+
   test('reports the states that an overloaded Asterisk keeps', async () => {
     const { cluster, site, other } = await startSite()
     await other.set('device_state', 'PJSIP/200', 'INUSE')

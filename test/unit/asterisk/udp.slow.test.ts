@@ -1,0 +1,18 @@
+/** It binds a second loopback address, which only Linux allows by default. */
+import { createSocket } from 'node:dgram'
+import { describe, expect, test } from 'vitest'
+import { startServers } from '../../support/bridge/site.ts'
+
+describe('the real SIP socket', () => {
+  test('tells a datagram of another host from one of the host of Asterisk', async (t) => {
+    const [server] = await startServers(t, 1)
+    for (const host of ['127.0.0.9', '127.0.0.1']) {
+      const socket = createSocket('udp4').bind(0, host)
+      socket.send('hello', server.settings.sipListen.port, '127.0.0.1', () => socket.close())
+    }
+
+    await expect
+      .poll(() => server.bridge.counts())
+      .toMatchObject({ asterisk_refused: 1, asterisk_malformed: 1 })
+  })
+})
