@@ -31,10 +31,12 @@ export async function asteriskStatus(
     const causes = await diagnose(undefined, flags, env)
     throw causes.length === 0 ? error : new CommandError([error.message, ...causes].join('\n'))
   })
-  const causes = await diagnose(status, flags, env)
-  const hints = await ifInspectable(() =>
-    checkHints(new NodeConf(flags, env).settings, consoleTimeoutMs),
-  )
+
+  // If Asterisk hangs, each of the two waits for its timeout.
+  const [causes, hints] = await Promise.all([
+    diagnose(status, flags, env),
+    ifInspectable(() => checkHints(new NodeConf(flags, env).settings, consoleTimeoutMs)),
+  ])
   return { ...status, problems: [...causes, ...hints, ...status.problems] }
 }
 

@@ -46,18 +46,20 @@ describe('the parser for the configuration files of Asterisk', () => {
     ])
   })
 
-  test.each(['sites/*/*.conf', '"sites/[ab]/?.conf"', '<sites/{a,b}/1.conf>'])(
-    '#include %s finds its files in order',
-    (pattern) => {
-      const files = {
-        'sites/b/1.conf': '[200]',
-        'sites/a/1.conf': '[100]',
-        'sites/a/.old.conf': '[0]',
-        'sites/a/1.conf~': '[0]',
-      }
-      expect(read({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual(['100: ', '200: '])
-    },
-  )
+  test.each([
+    'sites/*/*.conf',
+    '"sites/[ab]/?.conf"',
+    '<sites/{a,b}/1.conf>',
+    'sites/[z-xa-b]/1.conf',
+  ])('#include %s finds its files in order', (pattern) => {
+    const files = {
+      'sites/b/1.conf': '[200]',
+      'sites/a/1.conf': '[100]',
+      'sites/a/.old.conf': '[0]',
+      'sites/a/1.conf~': '[0]',
+    }
+    expect(read({ ...files, 'pjsip.conf': `#include ${pattern}\n` })).toEqual(['100: ', '200: '])
+  })
 
   test.each([
     ['#include phones/*.conf', 'pjsip.conf:2 includes phones/*.conf, which does not exist'],

@@ -238,8 +238,16 @@ function wildcardOf(pattern: string): RegExp {
   const source = pattern.replaceAll(/\[!?[\w-]+\]|\{[^}]*\}|./g, (part) => {
     if (part.length === 1) return { '*': '.*', '?': '.' }[part] ?? escaped(part)
     return part.startsWith('[')
-      ? part.replace('!', '^')
+      ? withoutEmptyRanges(part).replace('!', '^')
       : `(${escaped(part.slice(1, -1)).replaceAll(',', '|')})`
   })
   return new RegExp(`^${pattern.startsWith('.') ? '' : '(?!\\.)'}${source}$`)
+}
+
+/** A range such as `z-a` matches nothing in a path, and is an error in a regular expression. */
+function withoutEmptyRanges(bracket: string): string {
+  return bracket.replaceAll(/(\w)-(\w)|-/g, (part, first: string, last: string) => {
+    if (part === '-') return '\\-'
+    return first <= last ? part : ''
+  })
 }
