@@ -69,7 +69,8 @@ export class Author {
     const shown = lasting.valueOf(channel.name, key)
     if (entry !== undefined) return shown && entry.value
     // The entry has left the feed if a wrong clock has hidden its value for a while.
-    return shown?.expiry !== undefined && shown.entity === own.entity ? shown.value : undefined
+    const isOwn = shown?.expiry !== undefined && this.#stamper.isThisServer(shown.writer)
+    return isOwn ? shown.value : undefined
   }
 
   /** When the own entry of a key that is not lasting expires. */

@@ -33,9 +33,14 @@ export class Stamper {
     return { writer: this.#writer(), serial: 0 }
   }
 
+  /** Whether any run of this server was this writer. */
+  isThisServer(writer: string): boolean {
+    return writer.startsWith(this.#serverId())
+  }
+
   /** Whether an earlier run of this server was this writer. */
   isEarlierRun(writer: string): boolean {
-    return writer.startsWith(this.#serverId()) && this.#writers.every(({ id }) => id !== writer)
+    return this.isThisServer(writer) && this.#writers.every(({ id }) => id !== writer)
   }
 
   /** This ID is the same in each run of a server, and differs between the servers of a pair. */

@@ -22,9 +22,6 @@ const excusedMs = 60_000
 /** The pause before a neighbour is looked at again. */
 const pauseMs = { near: 2, far: 40 }
 
-/** A younger ping can still be on its way on an idle near link, and shows no queue. */
-const nearRoundTripMs = 2
-
 /** Less than this since the last wait delays no lamp on a near link. */
 const harmless = { changes: 100, bytes: 16 * 1024 }
 
@@ -36,7 +33,7 @@ export interface DrainParts {
   readonly detector: Pick<FailureDetector, 'farMembers'>
   readonly gossip: Pick<Gossip, 'commitAll' | 'wanBytes'>
   readonly client: Pick<SyncClient, 'syncFeeds'>
-  readonly network: Pick<Network, 'greet'>
+  readonly network: Pick<Network, 'greet' | 'isUnlimited'>
   readonly clock: Clock
 }
 
@@ -110,8 +107,7 @@ export class Drain {
   /** Waits only for the ping of the last call, so that on a LAN both nodes work at the same time. */
   async #waitForNear(member: Member, over: AbortSignal): Promise<void> {
     const { network, clock } = this.#parts
-    const pingedAt = this.#pingedAt.get(member)
-    if (pingedAt !== undefined && clock.now() < pingedAt + nearRoundTripMs) return
+    if (network.isUnlimited?.(member.peer) === true) return
 
     while (this.#pingedAt.has(member) && !over.aborted) await pause(clock, pauseMs.near, over)
     if (network.greet === undefined || !member.isConnected) return

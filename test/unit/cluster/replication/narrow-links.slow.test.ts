@@ -65,21 +65,28 @@ describe('drain()', () => {
     expect(await longestLampMs(importer!, branch!)).toBeLessThan(1000)
   })
 
-  test('resolves on a LAN while virtual time stands still', async () => {
-    const cluster = new VirtualCluster({ seed: 1 })
-    const [importer, other] = await cluster.add(2, { channels })
-    await cluster.pass(5000)
+  test.for([0, 1, 3])(
+    'needs no virtual time on a simulated LAN, %i ms after the last call',
+    async (pauseMs) => {
+      const cluster = new VirtualCluster({ seed: 1 })
+      const [importer, other] = await cluster.add(2, { channels })
+      await cluster.pass(5000)
 
-    for (let number = 1; number <= 1500; number += 1) {
-      void importer!.node.set('shared_db', `desk/${number}`, 'x')
-      if (number % 500 === 0) await importer!.node.drain()
-    }
-    await cluster.waitFor(() => other!.node.list('shared_db').length === 1500)
-  })
+      for (let number = 1; number <= 1500; number += 1) {
+        void importer!.node.set('shared_db', `desk/${number}`, 'x')
+        if (number % 500 > 0) continue
+
+        await importer!.node.drain()
+        if (pauseMs > 0) await cluster.pass(pauseMs)
+      }
+      await cluster.waitFor(() => other!.node.list('shared_db').length === 1500)
+    },
+  )
 
   test('does not wait for a neighbour on the LAN that keeps up', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
-    const [importer] = await cluster.add(3, { channels })
+    cluster.hub.line(['server1'], { roundTripMs: 0.2, kbitPerSecond: 1_000_000 })
+    const [importer] = await cluster.add(3, { channels, peers: ['server1'] })
     await cluster.pass(2000)
 
     for (let step = 0; step < 3; step += 1) {

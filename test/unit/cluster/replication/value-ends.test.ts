@@ -164,3 +164,12 @@ describe('own()', () => {
     }
   })
 })
+
+describe('a value with a time to live', () => {
+  test('is not own on the other server of a pair', async () => {
+    const { cluster, a, b } = await startTwo({ entityId: '02:00:00:00:00:01' })
+    await a.node.set(db, 'visitor/1', 'lobby', { ttlMs: 60_000 })
+    await cluster.waitFor(() => b.node.get(db, 'visitor/1') === 'lobby')
+    expect(b.node.own(db, 'visitor/1')).toBeUndefined()
+  })
+})
