@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync } from 'node:fs'
 import { parseArgs } from 'node:util'
-import type { Sizes } from './harness/suite.ts'
+import { canHoldKeys, entriesMax, type Sizes } from './harness/suite.ts'
 import { productAliases, products } from './products.ts'
 import { defaultSuites, furtherSuites, slowSuites, suites } from './suites.ts'
 
@@ -18,9 +18,6 @@ export interface Options {
   readonly out: string
   readonly readme: boolean
 }
-
-/** The limit that the manual states. */
-const entriesMax = 100_000
 
 const namesOf = (table: object): string => Object.keys(table).join(', ')
 
@@ -180,7 +177,7 @@ function assertSizesFit({ suites: chosen, sizes }: Options, values: Values): voi
   }
 
   const nodes = Math.max(0, ...plans.map(({ nodesMax }) => nodesMax))
-  if (sizes.keys !== undefined && nodes * sizes.keys > entriesMax) {
+  if (!canHoldKeys(nodes, sizes)) {
     refuse(
       `${nodes} nodes with ${sizes.keys} keys each exceed the limit of ${entriesMax} entries: use fewer --nodes or --keys`,
     )

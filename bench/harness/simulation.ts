@@ -134,7 +134,7 @@ export class Simulation {
     for (const round of this.rounds(count)) {
       if (round > 0) await this.pause(1000)
       this.writeRound(round)
-      await this.measureConvergence(row)
+      await row.attempt(() => this.measureConvergence(row))
     }
   }
 

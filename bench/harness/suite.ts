@@ -14,6 +14,14 @@ export interface Sizes {
   readonly isQuick: boolean
 }
 
+/** The limit of a cluster, as in the manual. */
+export const entriesMax = 100_000
+
+/** A curve leaves out those of its default points that cannot hold the user's keys. */
+export function canHoldKeys(nodes: number, { keys = 0 }: Sizes): boolean {
+  return nodes * keys <= entriesMax
+}
+
 export type Network = 'simulated' | 'loopback' | 'namespaces'
 
 export interface Suite {

@@ -70,7 +70,7 @@ function curvePanel(measure: string, points: readonly Point[], axis: Axis): Pane
       Plot.frame({ anchor: 'left' }),
       Plot.ruleY([0]),
       Plot.ruleX(points, { x, y1: 'low', y2: 'high', ...spreadBar }),
-      Plot.line(points, { x, y: 'median', stroke: colourOf, sort: x }),
+      Plot.line(points, { x, y: 'median', z: colourOf, stroke: colourOf, sort: x }),
       Plot.dot(points, { x, y: 'median', fill: colourOf, r: 4 }),
       Plot.text(legend, { frameAnchor: 'top-left', dx: 8, fill: orange }),
     ],

@@ -33,13 +33,15 @@ export const asterisk: Suite = {
       return bench.leaveOut('asterisk', reason)
     }
 
-    await measureWithLampfield(bench)
-    await measureDirectly(bench)
+    const bridged = bench.begin('through Lampfield')
+    await bridged.attempt(() => measureWithLampfield(bench, bridged))
+
+    const direct = bench.begin('Asterisk directly')
+    await direct.attempt(() => measureDirectly(direct))
   },
 }
 
-async function measureWithLampfield(bench: Bench): Promise<void> {
-  const row = bench.begin('through Lampfield')
+async function measureWithLampfield(bench: Bench, row: Row): Promise<void> {
   await using cleanup = new Cleanup()
   const servers = await startPbxServers(cleanup, [plain, plain])
 
@@ -51,13 +53,16 @@ async function measureWithLampfield(bench: Bench): Promise<void> {
   await measure({ writer: servers[0]!, reader: servers[1]! }, row)
 }
 
-async function measureDirectly(bench: Bench): Promise<void> {
-  const row = bench.begin('Asterisk directly')
+async function measureDirectly(row: Row): Promise<void> {
   await using cleanup = new Cleanup()
 
-  // Both are configured before they start: an Asterisk that is refused once publishes nothing more.
   const servers = await startPbxServers(cleanup, ['10.77.0.2', '10.77.0.1'].map(publishingTo))
-  await measure({ writer: servers[0]!, reader: servers[1]! }, row)
+  const pair = { writer: servers[0]!, reader: servers[1]! }
+
+  // An Asterisk that is refused once publishes nothing more, so the writer must start last.
+  await killAsterisk(pair.writer)
+  await pair.writer.startAsterisk()
+  await measure(pair, row)
 }
 
 async function measure(pair: Pair, row: Row): Promise<void> {
@@ -128,15 +133,18 @@ async function timeRestart(pair: Pair, count: number): Promise<number> {
   for (const device of devices) setState(writer, device, 'BUSY')
   await timeChange(pair, `Custom:ready${count}`, 'INUSE')
 
-  // A new Asterisk refuses to start while the old process exists.
-  await reader.killAsterisk()
-  await reader.run('while [ -e /proc/$(cat /run/asterisk/asterisk.pid) ]; do sleep 0.01; done')
-
+  await killAsterisk(reader)
   const startedAt = now()
   await reader.startAsterisk()
   const shown = untilShown(reader, devices, 'BUSY')
   await reader.manager.action('DeviceStateList')
   return (await shown) - startedAt
+}
+
+/** A new Asterisk refuses to start while the old process exists. */
+async function killAsterisk(server: PbxServer): Promise<void> {
+  await server.killAsterisk()
+  await server.run('while [ -e /proc/$(cat /run/asterisk/asterisk.pid) ]; do sleep 0.01; done')
 }
 
 async function timeChange(

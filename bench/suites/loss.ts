@@ -21,7 +21,7 @@ export const loss: Suite = {
     for (const lossPercent of percentsOf(bench.sizes)) {
       const row = bench.begin(rowOf(lossPercent))
       const simulation = await Simulation.start(bench, { ...scenarioOf(bench.sizes), lossPercent })
-      await row.attempt(() => simulation.measureRounds(row, bench.sizes.isQuick ? 9 : 21))
+      await simulation.measureRounds(row, bench.sizes.isQuick ? 9 : 21)
     }
   },
 }

@@ -7,6 +7,7 @@ import { assertFitsMachine, timeRound, timeSingleChanges } from '../harness/meas
 import { range } from '../harness/numbers.ts'
 import {
   byClusterSize,
+  canHoldKeys,
   counted,
   type Bench,
   type Row,
@@ -21,9 +22,11 @@ const quickNodesPerCore = 4
 /** Nodes dial a lost member at this interval, so healing depends on when a partition ends. */
 const redialMs = 1000
 
-function countsOf({ nodes, isQuick }: Sizes): readonly number[] {
+function countsOf(sizes: Sizes): readonly number[] {
+  const { nodes, isQuick } = sizes
   const nodesMax = isQuick ? quickNodesPerCore * cores : Infinity
-  return nodes ?? [2, 4, 8, 16].filter((count) => count <= nodesMax)
+  const larger = [4, 8, 16].filter((count) => count <= nodesMax && canHoldKeys(count, sizes))
+  return nodes ?? [2, ...larger]
 }
 
 export const real: Suite = {
@@ -58,7 +61,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
     row.add('after a partition (ms)', await timeHealing(cluster, round, keys, durationMs))
   }
 
-  const crashes = isQuick ? 0 : 3
+  const crashes = isQuick ? 1 : 3
   for (let crash = 0; crash < crashes; crash += 1) {
     await sleep(settleMs)
     row.add('after a crash (ms)', await timeCrash(cluster, round, keys))

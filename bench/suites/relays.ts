@@ -1,6 +1,6 @@
 /** Convergence between nodes that have no direct connection. */
 import { describeNetwork, scenarioOf, Simulation } from '../harness/simulation.ts'
-import { counted, type Suite } from '../harness/suite.ts'
+import { canHoldKeys, counted, type Sizes, type Suite } from '../harness/suite.ts'
 
 /** Nodes reach each other through at most 5 relays. */
 const relayCounts = [0, 1, 3, 5]
@@ -10,22 +10,29 @@ const nodesOf = (relays: number): number => (relays + 2) * nodesPerSite
 const siteOf = (node: number): number => Math.floor(node / nodesPerSite)
 const canConnect = (a: number, b: number): boolean => Math.abs(siteOf(a) - siteOf(b)) <= 1
 
+const countsOf = (sizes: Sizes): number[] =>
+  relayCounts.filter((count) => canHoldKeys(nodesOf(count), sizes))
+
 export const relays: Suite = {
   title: (sizes) =>
     `Sites of ${nodesPerSite} nodes form a chain, and only adjacent sites can connect. Each node changes ${counted(scenarioOf(sizes).keys, 'key')} at the same moment. ${describeNetwork(sizes)}`,
   network: 'simulated',
   axis: { label: 'relays between the ends of the chain', scale: 'linear' },
-  plan: () => ({
-    rows: relayCounts.map((count) => counted(count, 'relay')),
-    nodesMax: Math.max(...relayCounts.map(nodesOf)),
+  plan: (sizes) => ({
+    rows: countsOf(sizes).map((count) => counted(count, 'relay')),
+    nodesMax: Math.max(...countsOf(sizes).map(nodesOf)),
   }),
 
   async run(bench) {
-    for (const count of relayCounts) {
+    if (countsOf(bench.sizes).length < relayCounts.length) {
+      bench.leaveOut('the longer chains', 'their keys exceed the limit of entries')
+    }
+
+    for (const count of countsOf(bench.sizes)) {
       const row = bench.begin(counted(count, 'relay'))
       const scenario = { ...scenarioOf(bench.sizes), nodes: nodesOf(count), canConnect }
       const simulation = await Simulation.start(bench, scenario)
-      await row.attempt(() => simulation.measureRounds(row, bench.sizes.isQuick ? 5 : 21))
+      await simulation.measureRounds(row, bench.sizes.isQuick ? 5 : 21)
     }
   },
 }

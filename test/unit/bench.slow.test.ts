@@ -80,6 +80,8 @@ describe('npm run bench', () => {
       'single change (ms)',
       'burst (ms)',
       'after a partition (ms)',
+      'after a crash (ms)',
+      'a node joins (ms)',
     ])
     expect(Math.min(...suites.flatMap(samplesOf))).toBeGreaterThan(0)
     expect(page().match(/<figure>/g)).toHaveLength(5)
