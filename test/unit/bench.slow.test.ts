@@ -87,7 +87,7 @@ describe('npm run bench', () => {
     expect(page().match(/<figure>/g)).toHaveLength(5)
   })
 
-  test('also measures a crash and a join of real nodes if that suite is chosen', async () => {
+  test('measures a crash and a join of real nodes in a run of only that suite', async () => {
     const run = bench('--only real --nodes 2 --keys 5')
     await until(() => run.code !== undefined, 240_000)
 

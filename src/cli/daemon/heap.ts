@@ -2,13 +2,13 @@
 import { setFlagsFromString } from 'node:v8'
 
 /**
- * Makes V8 collect garbage when the heap has grown by 30 %. By default it lets the heap grow to
- * several times its content, which saves little time. `--optimize-for-size` would save more memory,
- * but it doubles the processor time of a burst.
+ * Makes V8 collect garbage when the heap has grown by 60 %. By default it lets the heap grow to
+ * several times its content, which saves little time. A lower figure saves little memory and
+ * slows down bursts, and `--optimize-for-size` doubles their processor time.
  *
  * Call it after the start: with a changed flag, Node.js no longer uses the compiled code that it
  * brings for its own modules.
  */
 export function keepHeapSmall(): void {
-  if (process.versions['bun'] === undefined) setFlagsFromString('--heap-growing-percent=30')
+  if (process.versions['bun'] === undefined) setFlagsFromString('--heap-growing-percent=60')
 }
