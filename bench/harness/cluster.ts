@@ -85,6 +85,15 @@ export class Cluster implements AsyncDisposable {
     return met
   }
 
+  /**
+   * Nodes of Lampfield converge through relays, and go on with their handshakes afterwards. This
+   * waits until each pair has a direct connection.
+   */
+  async completeMesh(): Promise<void> {
+    const others = this.running.length - 1
+    await Promise.all(this.running.map((host) => host.call('untilConnected', others)))
+  }
+
   untilSeesOthers(host: Host): Promise<number> {
     return latest(this.othersThan(host), (other) =>
       host.call('untilValue', this.#presenceKeyOf(other), 'INUSE'),

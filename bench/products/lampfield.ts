@@ -6,6 +6,8 @@ import type { Group, OnValue, Place, Product, Publish } from './product.ts'
 /** A node that has opened no connection for this time has stopped dialling. */
 const diallingPauseMs = 2000
 
+const nodesOfProcess: Node[] = []
+
 export const lampfield: Product = {
   encryption: 'cluster key, noise',
   storedBy: 'every node',
@@ -51,6 +53,14 @@ export const lampfieldDaemon: Product = {
   },
 }
 
+/** Waits until each node of this process has a direct connection to this many others. */
+export async function untilConnected(others: number): Promise<void> {
+  const isConnected = (node: Node): boolean =>
+    node.members().filter(({ status, connected }) => status === 'alive' && connected).length >=
+    others
+  while (!nodesOfProcess.every(isConnected)) await sleep(100)
+}
+
 function networkOf({ number, addresses, ports, mdns = false }: Place): NodeOptions {
   const endpoints = addresses.map((address, index) => `${address}:${ports[index]}`)
   return mdns ? { mdns } : { listen: [endpoints[number]!], peers: endpoints.slice(0, number) }
@@ -86,6 +96,8 @@ async function startNode(
   })
 
   await node.start()
+  nodesOfProcess.push(node)
+
   onValue('Started', 'INUSE')
   return node
 }

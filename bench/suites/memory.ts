@@ -5,14 +5,11 @@ import { NamespaceHost } from '../harness/namespace-host.ts'
 import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
 import type { Row, Suite } from '../harness/suite.ts'
 
-/** V8 returns unused memory to the system when a process has been quiet for at least 8 s. */
-const restMs = 12_000
-
-/** What a daemon has used for its start is returned later. */
-const idleMs = 60_000
+/** V8 returns unused memory to the system in several steps, which take about half of this time. */
+const restMs = 60_000
 
 export const memory: Suite = {
-  title: `Two daemons, of which one runs \`db import\` and \`db deltree\`. Resident memory is read after ${restMs / 1000} s of rest (idle: ${idleMs / 1000} s), and then the heap after a garbage collection`,
+  title: `Two daemons, of which one runs \`db import\` and \`db deltree\`. Resident memory is read after ${restMs / 1000} s of rest , and then the heap after a garbage collection`,
   network: 'namespaces',
 
   async run(bench) {
@@ -25,15 +22,18 @@ export const memory: Suite = {
       await reader.untilValues(first + count)
     }
 
-    async function measure(row: Row, afterMs = restMs): Promise<void> {
-      await sleep(afterMs)
+    async function measure(row: Row): Promise<void> {
+      await sleep(restMs)
       for (const daemon of [writer, reader]) {
-        row.add('resident (MB)', daemon.memory().residentBytes / 1e6)
+        const { residentBytes, peakBytes } = daemon.memory()
+        row.add('resident (MB)', residentBytes / 1e6)
+        row.add('peak so far (MB)', peakBytes / 1e6)
+
         row.add('heap (MB)', (await daemon.heapBytes()) / 1e6)
       }
     }
 
-    await measure(bench.begin('idle'), idleMs)
+    await measure(bench.begin('idle'))
 
     const filled = bench.begin('with 50,000 shared values')
     await importValues(50_000, 0)

@@ -42,6 +42,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
   assertFitsMachine(count)
   await using cluster = new Cluster(bench, await LoopbackHost.several(count))
   await cluster.start()
+  await cluster.completeMesh()
 
   row.add('single change (ms)', ...(await timeSingleChanges(cluster, { count: isQuick ? 20 : 50 })))
 
@@ -59,6 +60,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
     round += 1
     const durationMs = redialMs * (0.5 + index / partitions)
     row.add('after a partition (ms)', await timeHealing(cluster, round, keys, durationMs))
+    await cluster.completeMesh()
   }
 
   const crashes = isQuick ? 1 : 3
@@ -66,6 +68,7 @@ async function measureCluster(bench: Bench, row: Row, count: number): Promise<vo
     await sleep(settleMs)
     row.add('after a crash (ms)', await timeCrash(cluster, round, keys))
     row.add('a node joins (ms)', await timeJoin(cluster, round, keys))
+    await cluster.completeMesh()
   }
 }
 

@@ -8,7 +8,7 @@ import { counted, type Row, type Suite } from '../harness/suite.ts'
 import { now } from '../harness/time.ts'
 
 const keys = 10
-/** By then all nodes are connected directly, and V8 has done the work that follows a start. */
+/** By then V8 has done the work that follows a start. */
 const calmMs = 20_000
 const idleMs = 5000
 /** V8 collects garbage a few times in the first minutes, so one idle sample is not enough. */
@@ -27,6 +27,7 @@ export const scale: Suite = {
       await row.attempt(async () => {
         const startedAt = now()
         const metAt = await cluster.start()
+        await cluster.completeMesh()
         await sleep(calmMs)
 
         if (count > 1) {

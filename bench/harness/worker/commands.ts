@@ -6,6 +6,7 @@ import type { Profiler } from 'node:inspector'
 import { Session } from 'node:inspector/promises'
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { products } from '../../products.ts'
+import { untilConnected } from '../../products/lampfield.ts'
 import type { Place, Publish } from '../../products/product.ts'
 import { range } from '../numbers.ts'
 import { now } from '../time.ts'
@@ -88,6 +89,7 @@ export const commands = {
   untilValue: (key: string, value: string | undefined) => observer.untilValue(key, value),
   untilBurst: (keys: number) => observer.untilBurst(keys),
   untilRound: (round: number, keys: number) => observer.untilRound(stateOf(round), keys),
+  untilConnected,
 
   startRecording: () => observer.startRecording(),
   stopRecording: () => observer.stopRecording(),
