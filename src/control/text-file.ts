@@ -132,8 +132,12 @@ function within({ megabytes, lines }: typeof limits, read: Buffer): Uint8Array {
  * character in UTF-16 has a zero byte.
  */
 function encodingOf([first, second]: Uint8Array): string {
-  if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
-  return (first === 0xfe && second === 0xff) || (first === 0 && second !== 0) ? 'utf-16be' : 'utf-8'
+  if (first === 0xff && second === 0xfe) return 'utf-16le'
+  if (first === 0xfe && second === 0xff) return 'utf-16be'
+
+  if (first !== 0 && second === 0) return 'utf-16le'
+  if (first === 0 && second !== 0) return 'utf-16be'
+  return 'utf-8'
 }
 
 export function decodeText(bytes: Uint8Array): TextFile {
