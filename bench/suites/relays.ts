@@ -11,7 +11,7 @@ const siteOf = (node: number): number => Math.floor(node / nodesPerSite)
 const canConnect = (a: number, b: number): boolean => Math.abs(siteOf(a) - siteOf(b)) <= 1
 
 const countsOf = (sizes: Sizes): number[] =>
-  relayCounts.filter((count) => canHoldKeys(nodesOf(count), sizes))
+  relayCounts.filter((count) => count === 0 || canHoldKeys(nodesOf(count), sizes))
 
 export const relays: Suite = {
   title: (sizes) =>
