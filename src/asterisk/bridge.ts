@@ -170,9 +170,10 @@ export class Bridge {
     for (const reconciler of this.#reconcilers) reconciler.stop()
     this.#connection.close()
 
-    if (this.#options.node.status === 'running') {
-      // The node can run for some more seconds, in which the states of phones would be frozen.
-      if (!returns) this.#devices.onAsteriskLost()
+    const { node } = this.#options
+    if (node.status === 'running') {
+      // The other server of a pair can take over while this node finishes its stop.
+      if (!returns) node.standBy(true)
       else await this.#devices.saveForRestart()
     }
     await this.#store.close()

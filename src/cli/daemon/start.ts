@@ -51,6 +51,9 @@ const withdrawMs = 6000
 /** A node that stops for good waits at most this long until others have its lasting values. */
 const handOverMs = 3000
 
+/** What the stop of the node itself waits for, in the words of the log. */
+const lastStep = 'the last messages to other servers, or the last write to the disk'
+
 /** What takes effect when the configuration is reloaded. All other settings need a restart. */
 const liveSettings = /^(peer|http|http_(read_)?token_file|page_url|log_level|hints\..*|hooks\..*)$/
 
@@ -96,7 +99,8 @@ export async function runNode(flags: Flags, terminal: Terminal, version: string)
     logger.debug(`the start was interrupted: ${messageOf(error)}`)
   } finally {
     // systemd sends SIGUSR2 for a restart.
-    await service.stop(stopping.signal.reason === 'SIGUSR2')
+    if (stopping.signal.reason === 'SIGUSR2') await service.stopForRestart()
+    else await service.stop()
     clearTimeout(deadline)
   }
 }
@@ -232,7 +236,7 @@ class Service {
     if (beatMs !== undefined) setInterval(() => notifySystemd('WATCHDOG=1', log), beatMs).unref()
   }
 
-  #useHooks(settings: Settings['hooks']): void {
+  #useHooks(settings: Settings['hooks'] | undefined): void {
     this.#changeHook.use(settings)
     this.#alarmHook.use(settings)
   }
@@ -262,35 +266,37 @@ class Service {
     }
   }
 
-  /**
-   * With `isRestart` the lamps of this node stay as they are for some seconds, here and on other
-   * servers.
-   */
-  async stop(isRestart: boolean): Promise<void> {
-    this.step = 'hooks, HTTP requests or the last messages to Asterisk'
-    let returnMs = 0
-    if (isRestart) {
-      // The node still replicates meanwhile, so this is no part of the time that it asks for.
-      await this.#finishClients(isRestart)
-      returnMs = this.#restart.begin()
-      await this.#bridge?.stop({ returns: true })
-    } else {
-      await Promise.all([this.#finishClients(isRestart), this.#bridge?.stop({ withdrawMs })])
-    }
+  /** Leaves the cluster. Hooks finish meanwhile, because a slow one must not keep lamps on. */
+  async stop(): Promise<void> {
+    const grace = AbortSignal.timeout(graceMs)
+    this.#useHooks(undefined)
+    const hooksEnded = this.#hookRunner.stop(grace)
 
-    this.step = 'the last messages to other servers, or the last write to the disk'
-    await this.#node.stop({ returnMs, handOverMs: isRestart ? 0 : handOverMs })
+    this.step = 'HTTP requests or the last messages to Asterisk'
+    await Promise.all([this.#control?.stop(grace), this.#bridge?.stop({ withdrawMs })])
+
+    this.step = lastStep
+    await this.#node.stop({ handOverMs })
+    await hooksEnded
   }
 
-  /** Hooks come first, because they can run commands. */
-  async #finishClients(isRestart: boolean): Promise<void> {
+  /** The lamps of this node stay as they are for some seconds, here and on other servers. */
+  async stopForRestart(): Promise<void> {
     const grace = AbortSignal.timeout(graceMs)
-    this.#alarmHook.use(undefined)
-    if (isRestart) await this.#changeHook.suspend(grace)
-    else this.#changeHook.use(undefined)
+    this.step = 'hooks, HTTP requests or the last messages to Asterisk'
 
+    // Hooks come first, because they can run commands.
+    this.#alarmHook.use(undefined)
+    await this.#changeHook.suspend(grace)
     await this.#hookRunner.stop(grace)
     await this.#control?.stop(grace)
+
+    // The node has replicated until now, so the time that it asks for begins only here.
+    const returnMs = this.#restart.begin()
+    await this.#bridge?.stop({ returns: true })
+
+    this.step = lastStep
+    await this.#node.stop({ returnMs, handOverMs: 0 })
   }
 
   /** Applies what can change while the node runs. Nothing changes if there are faults. */

@@ -80,6 +80,30 @@ describe('a stop', () => {
     await until(() => existsSync(join(server.data, 'from-INUSE-to-')))
   })
 
+  test('leaves no frozen states in the cluster while a hook still runs', async (t) => {
+    await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
+    await other.start()
+    const server = newServer(t, 'until [ -e dropped ]; do sleep 0.1; done; touch finished')
+    const daemon = await server.start('--peer', other.addresses()[0]!)
+    await server.triggerHook()
+    await other.until(() => other.get('device_state', 'Custom:door'))
+
+    const stopped = daemon.stop()
+    await other.until(() => other.get('device_state', 'Custom:door') === undefined)
+    writeFileSync(join(server.data, 'dropped'), '')
+    await stopped
+    expect(existsSync(join(server.data, 'finished'))).toBe(true)
+  })
+
+  test('cuts off a slow hook', async (t) => {
+    const server = newServer(t, 'sleep 20')
+    const daemon = await server.start()
+    await server.triggerHook()
+
+    expect(await daemon.stop()).toBe(0)
+    await expect.poll(daemon.log).toContain('Custom:door: it was killed because the node stopped')
+  })
+
   test('lets a quick hook finish', async (t) => {
     const server = newServer(t, 'sleep 1; touch finished')
     const daemon = await server.start()

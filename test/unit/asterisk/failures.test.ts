@@ -113,10 +113,34 @@ describe('a planned restart', () => {
 })
 
 describe('a stop', () => {
-  test('leaves no frozen states in the cluster while the node waits for a hook', async () => {
+  test('lets the other server of a pair take over without a flicker, before the node leaves', async () => {
     const { cluster, site, other } = await startSite()
-    await cluster.letRun(site.bridge!.stop())
-    await cluster.waitFor(() => other.get('device_state', 'PJSIP/100') === undefined, 100)
+    const [server] = await cluster.add(1, site.server.options)
+    await server!.stop()
+    const partner = new VirtualSite(server!)
+    await partner.asterisk.start()
+    await partner.startNode()
+    partner.asterisk.set('PJSIP/100', 'RINGING')
+    await cluster.waitFor(() => other.get('device_state', 'PJSIP/100') === 'RINGING')
+
+    const shown: unknown[] = []
+    other.addEventListener('change', ({ detail }) => shown.push(detail.after))
+    await cluster.letRun(partner.bridge!.stop())
+    await cluster.pass(100)
+    expect(shown).toEqual(['INUSE'])
+  })
+
+  test('keeps a state that was set while it waited for Asterisk', async () => {
+    const { cluster, site, other } = await startSite()
+    site.asterisk.set('Custom:door', 'INUSE')
+    await other.set('device_state', 'PJSIP/200', 'INUSE')
+    await cluster.pass(100)
+    site.asterisk.isOverloaded = true
+
+    const stopped = site.bridge!.stop()
+    await site.node.set('device_state', 'Custom:door', 'BUSY')
+    await cluster.letRun(stopped)
+    expect(site.node.own('device_state', 'Custom:door')).toBe('BUSY')
   })
 
   test('reports the states that an overloaded Asterisk keeps', async () => {
