@@ -9,7 +9,7 @@ import type { Row, Suite } from '../harness/suite.ts'
 const restMs = 60_000
 
 export const memory: Suite = {
-  title: `Two daemons, of which one runs \`db import\` and \`db deltree\`. Resident memory is read after ${restMs / 1000} s of rest , and then the heap after a garbage collection`,
+  title: `Two daemons, of which one runs \`db import\` and \`db deltree\`. Resident memory is read after ${restMs / 1000} s of rest, and then the heap after a garbage collection`,
   network: 'namespaces',
 
   async run(bench) {

@@ -170,12 +170,7 @@ export class Bridge {
     for (const reconciler of this.#reconcilers) reconciler.stop()
     this.#connection.close()
 
-    const { node } = this.#options
-    if (node.status === 'running') {
-      // The other server of a pair can take over while this node finishes its stop.
-      if (!returns) node.standBy(true)
-      else await this.#devices.saveForRestart()
-    }
+    if (returns && this.#options.node.status === 'running') await this.#devices.saveForRestart()
     await this.#store.close()
   }
 

@@ -113,7 +113,7 @@ describe('a planned restart', () => {
 })
 
 describe('a stop', () => {
-  test('lets the other server of a pair take over without a flicker, before the node leaves', async () => {
+  test('lets the other server of a pair take over without a flicker', async () => {
     const { cluster, site, other } = await startSite()
     const [server] = await cluster.add(1, site.server.options)
     await server!.stop()
@@ -127,7 +127,18 @@ describe('a stop', () => {
     other.addEventListener('change', ({ detail }) => shown.push(detail.after))
     await cluster.letRun(partner.bridge!.stop())
     await cluster.pass(100)
+    await server!.stop()
+    await cluster.pass(100)
+
     expect(shown).toEqual(['INUSE'])
+  })
+
+  test('does not make the node a standby, which would pair it with an accidental clone', async () => {
+    const { cluster, site, other } = await startSite()
+    await cluster.letRun(site.bridge!.stop())
+    await cluster.pass(5000)
+
+    expect(other.members().filter(({ standby }) => standby)).toEqual([])
   })
 
   test('keeps a state that was set while it waited for Asterisk', async () => {
