@@ -10,6 +10,7 @@ const nodesOf = (relays: number): number => (relays + 2) * nodesPerSite
 const siteOf = (node: number): number => Math.floor(node / nodesPerSite)
 const canConnect = (a: number, b: number): boolean => Math.abs(siteOf(a) - siteOf(b)) <= 1
 
+/** The shortest chain is always planned, so that too many keys for it are refused. */
 const countsOf = (sizes: Sizes): number[] =>
   relayCounts.filter((count) => count === 0 || canHoldKeys(nodesOf(count), sizes))
 

@@ -43,7 +43,7 @@ export function readTextFile(path: string, what: string): TextFile {
   }
 }
 
-/** The same for standard input or a large file, with other limits and an optional encoding. */
+/** Reads standard input or a large file within `max`. Without `encoding`, it detects one. */
 export async function readTextStream(
   stream: NodeJS.ReadableStream,
   what: string,
