@@ -54,6 +54,17 @@ async function dialplanOf(server: PbxServer): Promise<Map<string, Map<number, st
   return dialplan
 }
 
+/** Disables trunks until the test ends. */
+async function disableTrunks(server: PbxServer, trunks: readonly number[]): Promise<void> {
+  for (const trunk of trunks) {
+    const Variable = `OUTDISABLE_${trunk}`
+    await server.manager.action('Setvar', { Variable, Value: 'on' })
+    onTestFinished(async () => {
+      await server.manager.action('Setvar', { Variable, Value: 'off' })
+    })
+  }
+}
+
 describe.runIf(has('root', 'ip', 'mmdebstrap'))(
   'BLF and feature keys on three servers with FreePBX',
   () => {
@@ -63,6 +74,32 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
     let dialplanBefore = new Map<string, Map<number, string>>()
     const phone = (number: number): Phone => phones.get(number)!
     const hangUp = (): Promise<void> => hangUpAll([a, b, c], [...phones.values()])
+
+    /**
+     * 100 calls a number, and the key of 200 blinks for that call. The lamp must be dark first,
+     * because the end of the previous call can still be on its way.
+     */
+    async function ring(number: string): Promise<{ status: Promise<number> }> {
+      const lamp = await phone(200).watch(number)
+      await expect.poll(lamp).toBe('terminated')
+      const status = phone(100).dial(number)
+      await expect.poll(lamp).toBe('early')
+      return { status }
+    }
+
+    /**
+     * 200 picks up a call for a number. Asterisk answers before it connects the parties, and can
+     * transfer only a connected call.
+     */
+    async function pickUpCallFor(number: string): Promise<void> {
+      const call = await ring(number)
+      const from = b.manager.events.length
+      expect(await phone(200).dial(`**${number}`)).toBe(200)
+      expect(await call.status).toBe(200)
+      await until(() =>
+        b.manager.events.slice(from).some(({ BridgeNumChannels }) => BridgeNumChannels === '2'),
+      )
+    }
 
     beforeAll(async () => {
       ;[a, b, c] = (await startPbxServers(life, [berlin, paris, rome].map(freepbx))) as [
@@ -167,12 +204,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
     })
 
     test('a pickup never reaches the carrier, although a call does', async () => {
-      void phone(100).dial('110')
-      await expect.poll(await phone(200).watch('110')).toBe('early')
-      expect(await phone(200).dial('**110')).toBe(200)
+      await pickUpCallFor('110')
       await hangUp()
       // The other server declines, as when the ringing has just ended.
       await a.run('lampfield set PJSIP/102 RINGING')
+      onTestFinished(async () => void (await a.run('lampfield set PJSIP/102 NOT_INUSE')))
       await expect.poll(await phone(200).watch('102')).toBe('early')
       expect(await phone(200).dial('**102')).toBeGreaterThan(400)
       expect(phone(49).calls).toEqual([])
@@ -181,19 +217,13 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
     })
 
     test('a pickup takes the next trunk when one is disabled', async () => {
-      await b.manager.action('Setvar', { Variable: 'OUTDISABLE_3', Value: 'on' })
-      void phone(100).dial('101')
-      await expect.poll(await phone(200).watch('101')).toBe('early')
-      const status = await phone(200).dial('**101')
-      await b.manager.action('Setvar', { Variable: 'OUTDISABLE_3', Value: 'off' })
-      expect(status).toBe(200)
+      await disableTrunks(b, [3])
+      await pickUpCallFor('101')
       expect(await b.console('core show channels concise')).toContain('IAX2/sister')
     })
 
     test('a call that was picked up can be transferred to an outside number', async () => {
-      void phone(100).dial('101')
-      await expect.poll(await phone(200).watch('101')).toBe('early')
-      expect(await phone(200).dial('**101')).toBe(200)
+      await pickUpCallFor('101')
 
       const channels = (await b.console('core show channels concise')).match(/^[^!\n]+/gm)!
       expect(channels).toHaveLength(2)
@@ -209,9 +239,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
     })
 
     test('a call that was picked up has the number of the extension, also after a transfer', async () => {
-      void phone(100).dial('101')
-      await expect.poll(await phone(200).watch('101')).toBe('early')
-      expect(await phone(200).dial('**101')).toBe(200)
+      await pickUpCallFor('101')
       expect.soft(phone(200).connectedNumber).toBe('101')
 
       await phone(200).transfer('118')
@@ -220,9 +248,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
     })
 
     test('of two people who pick up one call across a slow link, one gets it', async () => {
-      const call = phone(100).dial('102')
-      await until(() => phone(102).isRinging)
-      await expect.poll(await phone(200).watch('102')).toBe('early')
+      const call = await ring('102')
       // The first pickup is still on its way when the second one begins.
       await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
       const first = phone(200).dial('**102')
@@ -232,7 +258,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await a.run('kill -CONT $(cat /run/asterisk/asterisk.pid)')
 
       expect([await first, await second].filter((status) => status === 200)).toHaveLength(1)
-      expect(await call).toBe(200)
+      expect(await call.status).toBe(200)
     })
 
     describe('through the head office', () => {
@@ -266,16 +292,6 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
         return { in: () => trunksWith(`**${number}`), out: () => trunksWith('s') }
       }
 
-      /** The trunks of the third server that lead nowhere are disabled until the test ends. */
-      async function disableDeadTrunks(): Promise<void> {
-        for (const Variable of ['OUTDISABLE_3', 'OUTDISABLE_4']) {
-          await c.manager.action('Setvar', { Variable, Value: 'on' })
-          onTestFinished(async () => {
-            await c.manager.action('Setvar', { Variable, Value: 'off' })
-          })
-        }
-      }
-
       test('a branch picks up a call of another branch', async () => {
         const call = phone(300).dial('301')
         await ringsOnAll('301')
@@ -284,7 +300,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       })
 
       test('a pickup that finds no call tries each trunk once, and ends where it comes back', async () => {
-        await disableDeadTrunks()
+        await disableTrunks(c, [3, 4])
 
         const trunks = await pickUpNobody('555')
 
