@@ -148,6 +148,21 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
     await show('MWI:100@default', 'NOT_INUSE')
   })
 
+  test('a start turns off the BLF lamps that a stop has left on while Asterisk hung', async () => {
+    const devices = Array.from({ length: 100 }, (_, index) => `Custom:desk${index}`)
+    for (const device of devices) await b.console(`devstate change ${device} INUSE`)
+    for (const device of devices) await show(device, 'INUSE')
+
+    await a.run('kill -STOP $(cat /run/asterisk/asterisk.pid)')
+    await a.run('systemctl stop lampfield; kill -CONT $(cat /run/asterisk/asterisk.pid)')
+    expect(await a.run('cat /var/log/lampfield')).toContain('the stop cut off the withdrawal')
+    expect(await Promise.all(devices.map((device) => a.device(device)))).toContain('INUSE')
+
+    for (const device of devices) await b.console(`devstate change ${device} NOT_INUSE`)
+    await a.run('systemctl start lampfield')
+    for (const device of devices) await show(device, 'NOT_INUSE')
+  })
+
   test('a full disk leaves no BLF lamp stuck', async () => {
     const data = '/var/lib/lampfield'
     await b.run(
