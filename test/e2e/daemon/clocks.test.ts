@@ -1,4 +1,4 @@
-import { execFileSync, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
@@ -12,17 +12,25 @@ const directory = makeDirectory()
 const program = await bundle('src/cli/main.ts')
 
 /**
- * The environment of a program whose clock is ahead. `faketime` itself would keep signals from the
- * program.
+ * Becomes a program with libfaketime, because `faketime` itself would keep signals from it. The
+ * program gets its own /dev/shm: a killed one leaves a semaphore there, on which a later
+ * `faketime` with the same process ID fails.
  */
-const clockAhead = (minutes: number): NodeJS.ProcessEnv => ({
-  PATH: process.env['PATH'],
-  LD_PRELOAD: execFileSync('faketime', ['-m', 'now', 'printenv', 'LD_PRELOAD'], {
-    encoding: 'utf8',
-  }).trim(),
-  FAKETIME: `+${minutes}m`,
-  FAKETIME_DONT_FAKE_MONOTONIC: '1',
-})
+const preloadFaketime = `set -e
+mount -t tmpfs tmpfs /dev/shm
+library=$(faketime -m now printenv LD_PRELOAD)
+exec env LD_PRELOAD="$library" FAKETIME_DONT_FAKE_MONOTONIC=1 "$@"`
+
+/** The prefix of a command whose clock is ahead. */
+const clockAhead = (minutes: number): string[] => [
+  'unshare',
+  '--mount',
+  'sh',
+  '-c',
+  preloadFaketime,
+  'sh',
+  `FAKETIME=+${minutes}m`,
+]
 
 describe('lasting values of real daemons', () => {
   test.runIf(has('root', 'ip', 'faketime')).for([0, 10])(
@@ -40,6 +48,7 @@ describe('lasting values of real daemons', () => {
       const dataOf = (name: string): string => join(directory, `${name}${minutes}`)
       const [first] = ['a', 'b', 'c'].map((name, index) => {
         const start = [
+          ...clockAhead(name === 'a' ? minutes : 0),
           process.execPath,
           program,
           'start',
@@ -52,7 +61,7 @@ describe('lasting values of real daemons', () => {
         ]
         const child = spawn('ip', ['netns', 'exec', lan.hosts[index]!, ...start], {
           stdio: 'ignore',
-          env: clockAhead(name === 'a' ? minutes : 0),
+          env: { PATH: process.env['PATH'] },
         })
         t.onTestFinished(() => void child.kill('SIGKILL'))
         return child
