@@ -22,6 +22,8 @@ async function startCluster(...channels: AnyChannel[]) {
   return { servers, nodes, eventually }
 }
 
+const directory = makeDirectory()
+
 describe('the example', () => {
   test('worker-load counts only live workers', async () => {
     const { servers, nodes, eventually } = await startCluster(jobs, longestWait)
@@ -67,7 +69,7 @@ describe('the example', () => {
   })
 
   test('two-nodes runs to its end as a bundle without node_modules', async () => {
-    const outfile = join(makeDirectory(), 'program.mjs')
+    const outfile = join(directory, 'program.mjs')
     // Some libraries are CommonJS, so the file needs `require`.
     const banner = {
       js: "import { createRequire } from 'node:module'; const require = createRequire(import.meta.url)",
