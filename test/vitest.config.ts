@@ -35,7 +35,10 @@ const config: ViteUserConfig = defineConfig({
     alias: { 'lampfield/testing': join(source, 'testing.ts'), lampfield: join(source, 'index.ts') },
   },
   test: {
-    setupFiles: [join(import.meta.dirname, 'support/repeat-command.ts')],
+    setupFiles: [
+      join(import.meta.dirname, 'support/repeat-command.ts'),
+      join(import.meta.dirname, 'support/hung-processes.ts'),
+    ],
     testTimeout: 300_000,
     hookTimeout: 300_000,
     expect: { poll: { timeout: 60_000 } },
