@@ -12,25 +12,18 @@ const directory = makeDirectory()
 const program = await bundle('src/cli/main.ts')
 
 /**
- * Becomes a program with libfaketime, because `faketime` itself would keep signals from it. The
- * program gets its own /dev/shm: a killed one leaves a semaphore there, on which a later
- * `faketime` with the same process ID fails.
+ * The prefix of a command whose clock is ahead. It preloads libfaketime, because `faketime` itself
+ * would keep signals from the program. The program gets its own /dev/shm: a killed one leaves a
+ * semaphore there, on which a later `faketime` with the same process ID fails.
  */
-const preloadFaketime = `set -e
-mount -t tmpfs tmpfs /dev/shm
-library=$(faketime -m now printenv LD_PRELOAD)
-exec env LD_PRELOAD="$library" FAKETIME_DONT_FAKE_MONOTONIC=1 "$@"`
-
-/** The prefix of a command whose clock is ahead. */
-const clockAhead = (minutes: number): string[] => [
-  'unshare',
-  '--mount',
-  'sh',
-  '-c',
-  preloadFaketime,
-  'sh',
-  `FAKETIME=+${minutes}m`,
-]
+function clockAhead(minutes: number): string[] {
+  const script = `set -e
+    mount -t tmpfs tmpfs /dev/shm
+    library=$(faketime -m now printenv LD_PRELOAD)
+    export LD_PRELOAD="$library" FAKETIME=+${minutes}m FAKETIME_DONT_FAKE_MONOTONIC=1
+    exec "$@"`
+  return ['unshare', '--mount', 'sh', '-c', script, 'sh']
+}
 
 describe('lasting values of real daemons', () => {
   test.runIf(has('root', 'ip', 'faketime')).for([0, 10])(
