@@ -8,6 +8,7 @@ export const revisions = {
   '0.4': 'a9c76c5',
   '0.5': '999e915',
   '0.6': 'aa0db69',
+  '0.7': 'c6ca89a',
 } as const
 export type Release = keyof typeof revisions
 
