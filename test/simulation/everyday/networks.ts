@@ -1,0 +1,34 @@
+/** The networks on which people run clusters. The first server of each is in the head office. */
+import type { VirtualCluster } from 'lampfield/testing'
+
+/** Lays the WAN links, and returns the option `peers` of each server by its name. */
+type Network = (hub: VirtualCluster['hub']) => Record<string, string[]>
+
+const dsl = { roundTripMs: 60, kbitPerSecond: 2000 }
+
+const mesh =
+  (roundTripMs: number): Network =>
+  (hub) => {
+    const names = Array.from({ length: 10 }, (_, index) => `site${index + 1}`)
+    for (const name of names.slice(1)) hub.line([name], { roundTripMs, kbitPerSecond: 10_000 })
+    return Object.fromEntries(names.map((name) => [name, names.filter((each) => each !== name)]))
+  }
+
+export const networks = {
+  lan: () => ({ pbx1: [], pbx2: [], pbx3: [] }),
+
+  branches(hub) {
+    for (const name of ['branch1', 'branch2']) hub.line([name], dsl)
+    return { pbx1: [], pbx2: [], branch1: ['pbx1'], branch2: ['pbx1'] }
+  },
+
+  /** The branch is behind NAT, and only pbx1 has a port forward. */
+  relay(hub) {
+    hub.line(['branch'], { ...dsl, nat: true })
+    for (const name of ['pbx2', 'job']) hub.firewall('branch', name)
+    return { pbx1: [], pbx2: [], branch: ['pbx1'] }
+  },
+
+  'mesh-80ms': mesh(80),
+  'mesh-300ms': mesh(300),
+} satisfies Record<string, Network>

@@ -1,0 +1,203 @@
+/** One cluster of one release, with its load and its missing peer, and what is measured in it. */
+import type { createNode, Node, NodeOptions } from 'lampfield'
+import { entityIdOf, VirtualCluster, VirtualServer } from '../../../src/testing/virtual-cluster.ts'
+import { networks } from './networks.ts'
+
+export const loads = ['idle', 'busy'] as const
+export const absences = ['complete', 'peer-off', 'peer-frozen'] as const
+
+export interface Setting {
+  readonly network: keyof typeof networks
+  readonly load: (typeof loads)[number]
+  readonly absence: (typeof absences)[number]
+}
+
+/** Less is better in each field. */
+export interface Result {
+  /** Acknowledged writes that some running server lacks in the end. */
+  lost: number
+  /** How often a server dropped a lamp or a value that had not changed. */
+  flickers: number
+  /** The longest time that a node took from its start until it had joined. */
+  readyMs: number
+  /** The longest time that a stop took. */
+  stopMs: number
+  /** From the beginning of the scenario until all servers had all its writes and lamps. */
+  convergedMs: number
+  /** Sent by all nodes until then, and for at least `windowMs`. */
+  bytes: number
+}
+
+const db = 'shared_db'
+const lampsPerServer = 20
+/** A busy server changes a lamp and writes a shared value this often. */
+const busyMs = 500
+const windowMs = 20_000
+const waitMaxMs = 120_000
+const stepMs = 25
+
+const emptyResult = (): Result => ({
+  lost: 0,
+  flickers: 0,
+  readyMs: 0,
+  stopMs: 0,
+  convergedMs: 0,
+  bytes: 0,
+})
+
+export class Trial {
+  readonly cluster: VirtualCluster
+  /** None of them has started yet. */
+  readonly servers: readonly VirtualServer[]
+  readonly #setting: Setting
+  readonly #release: typeof createNode
+  /** All servers have it as a peer, unless the cluster is complete. */
+  readonly #absentee: VirtualServer
+  readonly #running = new Set<VirtualServer>()
+  readonly #networks: VirtualServer['network'][] = []
+  /** The keys of the acknowledged shared values. */
+  readonly #written: string[] = []
+  #result = emptyResult()
+  #beginning = { at: 0, bytes: 0 }
+
+  constructor(setting: Setting, release: typeof createNode, seed: number) {
+    this.cluster = new VirtualCluster({ seed })
+    this.#setting = setting
+    this.#release = release
+
+    const { hub } = this.cluster
+    const plan = Object.entries(networks[setting.network](hub))
+    const absent = setting.absence === 'complete' ? [] : ['absentee']
+    this.servers = plan.map(([name, peers], index) =>
+      this.create(name, { entityId: entityIdOf(index + 1), peers: [...peers, ...absent] }),
+    )
+
+    // Only across a link does a frozen virtual host accept TCP, as a real one does.
+    hub.line(['absentee'], { roundTripMs: setting.network === 'lan' ? 1 : 60 })
+    this.#absentee = this.create('absentee', { entityId: entityIdOf(99) })
+    if (setting.load === 'busy') this.#work(0)
+  }
+
+  create(name: string, options: NodeOptions): VirtualServer {
+    const server = new VirtualServer(this.cluster, name, {
+      channels: ['device_state', db],
+      ...options,
+    })
+    server.release = this.#release
+    return server
+  }
+
+  /** These servers have run for a while and share a phone book. Then the missing peer has failed. */
+  async establish(servers = this.servers): Promise<void> {
+    const { absence } = this.#setting
+    if (absence !== 'complete') await this.#absentee.start()
+    await this.start(servers)
+    if (servers.length > 0) await this.write(servers[0]!, 200)
+    await this.cluster.pass(10_000)
+
+    if (absence === 'peer-off') this.#absentee.kill({ power: true })
+    if (absence === 'peer-frozen') this.cluster.hub.pause('absentee')
+    if (absence !== 'complete') await this.cluster.pass(25_000)
+  }
+
+  /** What happened so far is not measured. */
+  begin(): void {
+    this.#result = emptyResult()
+    this.#beginning = { at: this.cluster.clock.now(), bytes: this.#bytes() }
+  }
+
+  /** Resolves when they have joined. */
+  async start(servers: readonly VirtualServer[]): Promise<void> {
+    for (const server of servers) {
+      const prepare = async (): Promise<void> => {
+        for (const lamp of this.#lampsOf(server))
+          await server.node.set('device_state', lamp, 'INUSE')
+      }
+      await server.start({ prepare }, (node) => this.#countFlickers(node))
+      this.#running.add(server)
+      this.#networks.push(server.network)
+    }
+
+    const tookMs = await this.#timeUntil(() => servers.every(({ node }) => node.hasJoined()))
+    this.#result.readyMs = Math.max(this.#result.readyMs, tookMs)
+  }
+
+  async stop(server: VirtualServer, options?: Parameters<Node['stop']>[0]): Promise<void> {
+    this.#running.delete(server)
+    const tookMs = await this.time(server.node.stop(options))
+    this.#result.stopMs = Math.max(this.#result.stopMs, tookMs)
+  }
+
+  /** Sets new shared values. */
+  async write({ name, node }: VirtualServer, count: number): Promise<void> {
+    for (let number = 0; number < count; number += 1) {
+      const key = `cidname/${name}-${this.#written.length}`
+      await node.set(db, key, `Customer ${this.#written.length}`)
+      this.#written.push(key)
+    }
+  }
+
+  /** Lets a call of a node run, and returns how long it took, or `waitMaxMs`. */
+  async time(call: Promise<unknown>): Promise<number> {
+    let outcome: PromiseSettledResult<unknown> | undefined
+    void Promise.allSettled([call]).then(([settled]) => (outcome = settled))
+
+    const tookMs = await this.#timeUntil(() => outcome !== undefined)
+    if (outcome?.status === 'rejected') throw outcome.reason
+    return tookMs
+  }
+
+  async finish(): Promise<Result> {
+    const { clock } = this.cluster
+    const running = [...this.#running]
+    const isMissing = ([channel, key]: readonly [string, string]): boolean =>
+      running.some(({ node }) => node.get(channel, key) === undefined)
+    let missing = [
+      ...this.#written.map((key) => [db, key] as const),
+      ...running
+        .flatMap((each) => this.#lampsOf(each))
+        .map((key) => ['device_state', key] as const),
+    ]
+    await this.#timeUntil(() => {
+      if (missing.length > 0 && !isMissing(missing[0]!)) missing = missing.filter(isMissing)
+      return missing.length === 0
+    })
+
+    const lost = missing.filter(isMissing).length
+    const convergedMs = clock.now() - this.#beginning.at
+    await this.cluster.pass(Math.max(0, windowMs - convergedMs))
+    return { ...this.#result, lost, convergedMs, bytes: this.#bytes() - this.#beginning.bytes }
+  }
+
+  async #timeUntil(condition: () => boolean): Promise<number> {
+    return (await this.cluster.until(condition, waitMaxMs, stepMs)) ?? waitMaxMs
+  }
+
+  /** A job has no lamps. */
+  #lampsOf(server: VirtualServer): string[] {
+    const length = this.servers.includes(server) ? lampsPerServer : 0
+    return Array.from({ length }, (_, number) => `PJSIP/${server.name}-${number}`)
+  }
+
+  #countFlickers(node: Node): void {
+    node.addEventListener('change', ({ detail: { key, after } }) => {
+      if (after === undefined && !key.endsWith('-calls')) this.#result.flickers += 1
+    })
+  }
+
+  /** The servers take turns. */
+  #work(turn: number): void {
+    const { length } = this.servers
+    const server = this.servers[turn % length]!
+    if (this.#running.has(server)) {
+      const state = Math.floor(turn / length) % 2 === 0 ? 'RINGING' : 'INUSE'
+      void server.node.set('device_state', `PJSIP/${server.name}-calls`, state)
+      void this.write(server, 1)
+    }
+    this.cluster.clock.after(busyMs / length, () => this.#work(turn + 1))
+  }
+
+  #bytes(): number {
+    return this.#networks.reduce((sum, network) => sum + network.stats()['bytes_in']!, 0)
+  }
+}
