@@ -133,9 +133,12 @@ export type Log = Readonly<
 /** A log that discards every line. */
 export const silentLog: Log = { error() {}, warn() {}, info() {}, debug() {} }
 
-/** The default of the library. A node logs only bugs as errors, and those must leave a trace. */
+/** The default of the library. Bugs, which a node logs as errors, and lost writes leave a trace. */
 export const defaultLog: Log = {
   ...silentLog,
+  warn(message, fields) {
+    if (fields?.['lostWrites'] !== undefined) process.emitWarning(message)
+  },
   error: (message, fields) =>
     process.emitWarning(message, { detail: String(fields?.['stack'] ?? '') }),
 }

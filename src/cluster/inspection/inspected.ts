@@ -24,7 +24,7 @@ export interface Inspected {
   readonly author: Pick<Author, 'expiresAt'>
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean }
-  readonly store: Pick<NodeStore, 'refusal' | 'loss'>
+  readonly store: Pick<NodeStore, 'refusal' | 'loss' | 'keepsLastingValues'>
   /** A check and a measurement ask the neighbours with ordinary syncs. */
   readonly client: Pick<SyncClient, 'sync'>
 }

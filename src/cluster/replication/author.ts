@@ -21,6 +21,7 @@ import type { LastingValues } from './lasting/lasting-values.ts'
 import { Stamper } from './lasting/stamper.ts'
 import { Lifetimes, type Lifetime } from './lifetimes.ts'
 import type { Replica } from './replica.ts'
+import type { Receipts } from './sync/receipts.ts'
 
 /** A tombstone stays in the own feed for this time, which brings it to the live nodes. */
 const deletionMs = 60_000
@@ -38,6 +39,7 @@ export interface AuthorParts {
   readonly lasting: LastingValues
   readonly entryLimit: EntryLimit
   readonly gossip: Pick<Gossip, 'commitSoon'>
+  readonly receipts: Pick<Receipts, 'onWrite'>
   readonly store: Pick<NodeStore, 'takeEntries' | 'keepEntry'>
 }
 
@@ -105,7 +107,7 @@ export class Author {
     value: unknown,
     options: WriteOptions,
   ): Promise<unknown> | undefined {
-    const { settings, lasting, store } = this.#parts
+    const { settings, lasting, receipts, store } = this.#parts
     this.#assertCapacity(channel, key)
 
     const { kept = true, time = this.#nextTime(channel, key), ttlMs, signal } = options
@@ -123,6 +125,7 @@ export class Author {
 
     // A lasting value carries its time to live, and every node ends it.
     this.#lifetimes.set({ channel: channel.name, key }, isLastingKey ? { signal } : options)
+    if (isLastingKey) receipts.onWrite()
     this.#publish(channel, key, entry)
     return written
   }
@@ -275,6 +278,7 @@ export class Author {
   #delete(channel: AnyChannel, key: string, time: number): Promise<unknown> | undefined {
     const stamp = { ttl: undefined, isBound: false, ...this.#stamper.deletionDot() }
     this.#deletions.delete(idOf({ channel: channel.name, key }))
+    this.#parts.receipts.onWrite()
     return this.#replace(channel, key, { value: null, time, stamp })
   }
 

@@ -41,6 +41,8 @@ export interface GossipParts {
 export class Gossip {
   /** About how many bytes the messages so far have put on the WAN link of each far member. */
   wanBytes = 0
+  /** Whether some commit was too large to be published with its updates. */
+  hasAnnounced = false
   readonly #parts: GossipParts
   readonly #own: OwnFeed
   readonly #pace = new Pace()
@@ -172,6 +174,7 @@ export class Gossip {
     this.wanBytes += isTooLargeForWan ? compress(whole).length : whole.length
 
     const fits = !isTooLargeForWan && whole.length <= messageMaxBytes.near
+    this.hasAnnounced ||= !fits
     network.publish(
       fits ? whole : GossipMessage.encode({ ...gossip, first: gossip.length, updates: [] }),
     )

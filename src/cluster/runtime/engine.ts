@@ -22,8 +22,12 @@ import type { NodeStore } from '../storage/node-store.ts'
 
 export interface LeaveOptions {
   readonly returnMs: number
-  readonly handOverMs: number
+  /** Without it, the node hands over only the writes of this run. */
+  readonly handOverMs: number | undefined
 }
+
+/** A stop waits at most this long for other nodes to confirm its writes. Docker allows 10 s. */
+const confirmationMaxMs = 5000
 
 export class Engine {
   /** Callers only read them. All changes go through the methods of the engine. */
@@ -62,7 +66,7 @@ export class Engine {
     return this.#reporter.alarmCount
   }
 
-  /** Aborted with the last message of the run. */
+  /** Aborted when the run accepts no more writes. */
   get leaving(): AbortSignal {
     return this.#leaving.signal
   }
@@ -100,19 +104,17 @@ export class Engine {
 
   /** Tells the other nodes, and closes the network. The store stays open. */
   async leave({ returnMs, handOverMs }: LeaveOptions): Promise<void> {
-    const { network, detector, dialler, lasting, receiver, gossip, author } = this.parts
+    const { network, detector, dialler, lasting, receiver, store } = this.parts
     const { scheduler, drain, readiness } = this.parts
-    const handOver = handOverMs > 0 ? new HandOver(this.parts, handOverMs) : undefined
-    if (handOver !== undefined) {
-      this.#endBoundValues(returnMs)
-      await handOver.passOnValues()
-    }
+    const areWritesSafe = returnMs > 0 && store.keepsLastingValues
+    const waitMaxMs = handOverMs ?? (areWritesSafe ? 0 : confirmationMaxMs)
 
-    this.#endBoundValues(returnMs)
-    this.#leaving.abort()
-    author.stop()
-    gossip.stop(goodbyeOf(returnMs))
-    if (handOver !== undefined) await handOver.repeatGoodbye()
+    if (waitMaxMs > 0) {
+      await this.#handOver(returnMs, waitMaxMs, handOverMs === undefined ? 'writes' : 'all-values')
+    } else {
+      this.#endWrites(returnMs)
+      this.parts.gossip.stop(goodbyeOf(returnMs))
+    }
 
     this.#cancelTick()
     for (const part of [lasting, scheduler, drain, detector, dialler, readiness]) part.stop()
@@ -122,6 +124,29 @@ export class Engine {
       this.#events.stop()
       receiver.stop()
     }
+  }
+
+  async #handOver(returnMs: number, maxMs: number, scope: 'writes' | 'all-values'): Promise<void> {
+    const handOver = new HandOver(this.parts, maxMs)
+    if (scope === 'all-values') {
+      this.#endBoundValues(returnMs)
+      await handOver.passOnValues()
+    }
+
+    this.#endWrites(returnMs)
+    if (handOver.owesWrites) await handOver.passOnWrites()
+    this.#reporter.reportStranded(handOver.strandedCount)
+
+    this.parts.gossip.stop(goodbyeOf(returnMs))
+    if (scope === 'all-values') await handOver.repeatGoodbye()
+    handOver.end()
+  }
+
+  #endWrites(returnMs: number): void {
+    this.#endBoundValues(returnMs)
+    this.#leaving.abort()
+    this.parts.author.stop()
+    this.parts.gossip.commitAll()
   }
 
   /** After a planned restart the next run ends them, and can set them again without a gap. */

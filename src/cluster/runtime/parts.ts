@@ -25,6 +25,7 @@ import { SyncClient } from '../replication/sync/client.ts'
 import { DigestExchange } from '../replication/sync/compat-0.4.ts'
 import { Drain } from '../replication/sync/drain.ts'
 import { LastingExchange } from '../replication/sync/lasting-exchange.ts'
+import { Receipts } from '../replication/sync/receipts.ts'
 import { SyncScheduler } from '../replication/sync/scheduler.ts'
 import { SyncServer } from '../replication/sync/server.ts'
 import type { NodeStore } from '../storage/node-store.ts'
@@ -75,6 +76,7 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
     telemetry,
   })
   const gossip = new Gossip({ memberlist, detector, receiver, network, clock, events })
+  const receipts = new Receipts(own)
   const author = new Author({
     settings,
     own,
@@ -83,12 +85,13 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
     lasting,
     entryLimit,
     gossip,
+    receipts,
     store,
   })
 
   const exchange = new LastingExchange(lasting, clock)
   const digests = new DigestExchange({ memberlist, states, lasting, clock, events })
-  const bothSides = { memberlist, receiver, gossip, exchange, digests, clock, events }
+  const bothSides = { memberlist, receiver, gossip, exchange, digests, receipts, clock, events }
   const server = new SyncServer({ ...bothSides, states })
   const client = new SyncClient({ ...bothSides, detector, dialler, network, telemetry })
   const scheduler = new SyncScheduler({ memberlist, detector, client, clock })
@@ -109,8 +112,8 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   })
 
   const surroundings = { settings, clock, store, network, telemetry, incarnation }
-  const membership = { memberlist, detector, departures, roster, dialler, diagnosis }
+  const membership = { memberlist, detector, departures, roster, dialler, seeds, diagnosis }
   const replication = { lasting, replica, entryLimit, receiver, gossip, author }
-  const sync = { server, client, scheduler, drain }
+  const sync = { server, client, scheduler, drain, receipts }
   return { ...surroundings, ...membership, ...replication, ...sync, readiness }
 }

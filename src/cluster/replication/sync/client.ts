@@ -20,6 +20,7 @@ import type { Receiver } from '../receiver.ts'
 import { knownHeartbeatOf } from './compat-0.2.ts'
 import type { DigestExchange } from './compat-0.4.ts'
 import type { LastingExchange, News } from './lasting-exchange.ts'
+import type { Receipts } from './receipts.ts'
 import type { Inquiry } from './state-inquiry.ts'
 
 /** A failure has been logged and counted. */
@@ -47,6 +48,7 @@ export interface ClientParts {
   readonly gossip: Pick<Gossip, 'signHead' | 'commitSoon'>
   readonly exchange: LastingExchange
   readonly digests: DigestExchange
+  readonly receipts: Receipts
   readonly network: Pick<Network, 'request'>
   readonly clock: Clock
   readonly events: EventSink<ReplicationEvent>
@@ -148,8 +150,9 @@ export class SyncClient {
 
   /** One request. Its response is a header, then lasting values, and then the messages of feeds. */
   async #ask(sync: Sync, fields: RequestFields): Promise<SyncResponse> {
-    const { memberlist, exchange, clock, events } = this.#parts
+    const { memberlist, exchange, receipts, clock, events } = this.#parts
     const { peer, trigger } = sync
+    const { mark } = receipts
     const member = memberlist.find(peer)
     const askedAt = clock.now()
     const request = { ...this.#request(member, askedAt), isReturn: trigger === 'return', ...fields }
@@ -164,7 +167,9 @@ export class SyncClient {
       if (header === undefined) {
         header = SyncResponse.decode(sent)
         lastingPartsLeft = header.lastingParts ?? 0
-        this.#takeHeader(memberlist.getOrAdd(peer), header, askedAt)
+        const responder = memberlist.getOrAdd(peer)
+        receipts.onLength(responder, lengthIn(header, memberlist.self.peer), mark)
+        this.#takeHeader(responder, header, askedAt)
         continue
       }
 

@@ -1,38 +1,92 @@
 /**
- * A node that leaves for good may be the last one with a lasting value. So it waits until its
- * neighbours have all of them, and then until they have its goodbye.
+ * A node that stops may be the only one with a lasting value. To have published it is not enough:
+ * a large commit is only announced, and a receiver skips updates that follow a gap. So the node
+ * stays until others confirm that they have fetched it.
  */
-import { pause, type Clock } from '../../environment.ts'
+import { setMaxListeners } from 'node:events'
+import { pause, settledOrAborted, type Cancel, type Clock } from '../../environment.ts'
+import type { Seeds } from '../../membership/connectivity/seeds.ts'
+import { isLive } from '../../membership/liveness/health.ts'
 import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
+import type { Network } from '../../network/network.ts'
+import type { Gossip } from '../gossip.ts'
 import { lengthIn, type SyncClient } from './client.ts'
+import type { Receipts } from './receipts.ts'
 
-/**
- * A neighbour that sees a difference in a request fetches what it lacks. It gets so long for it.
- */
+/** A neighbour gets this time to fetch what it lacks, before it is asked again. */
 const pauseMs = 50
+
+/** How often the confirmations are counted. */
+const lookMs = 5
 
 export interface HandOverParts {
   readonly memberlist: Memberlist
-  readonly client: Pick<SyncClient, 'sync'>
+  readonly seeds: Pick<Seeds, 'all' | 'isInFirstDial'>
+  readonly gossip: Pick<Gossip, 'commitAll' | 'hasAnnounced'>
+  readonly client: Pick<SyncClient, 'sync' | 'syncFeeds' | 'firstSyncAt'>
+  readonly receipts: Receipts
+  readonly network: Pick<Network, 'isUnlimited'>
   readonly clock: Clock
 }
 
-/** Both steps together take at most `maxMs`. */
+/** All steps together take at most `maxMs`. Call `end` after the last one. */
 export class HandOver {
   readonly #parts: HandOverParts
   readonly #over = new AbortController()
-  readonly #timeUp: Promise<void>
+  readonly #cancelTimeout: Cancel
 
   constructor(parts: HandOverParts, maxMs: number) {
     this.#parts = parts
-    this.#timeUp = pause(parts.clock, maxMs, this.#over.signal).then(() => this.#over.abort())
+    this.#cancelTimeout = parts.clock.after(maxMs, () => this.#over.abort())
+    // Node.js would warn the application when many neighbours are awaited.
+    setMaxListeners(0, this.#over.signal)
   }
 
-  /** Resolves when each neighbour has the feed and the lasting values of this node. */
+  /** Whether writes of this run still have to reach a node that this one can expect to reach. */
+  get owesWrites(): boolean {
+    const { memberlist, receipts } = this.#parts
+    const neighbours = memberlist.neighbours()
+    if (neighbours.length === 0) return receipts.unconfirmedCount > 0 && this.#expectsNeighbour()
+
+    // One server is enough, since anti-entropy does the rest. A temporary node may be stopping too.
+    const served = neighbours.filter((member) => this.#hasWrites(member))
+    if (served.some(({ description }) => description?.isTemporary === false)) return false
+    return neighbours.some((member) => member.status !== 'left' && !served.includes(member))
+  }
+
+  /** How many writes of this run no other node has confirmed, although there should be one. */
+  get strandedCount(): number {
+    const { memberlist, seeds, receipts } = this.#parts
+    const others = memberlist.others()
+    if (others.some((member) => this.#hasWrites(member))) return 0
+
+    const isLast =
+      others.length === 0
+        ? seeds.all.every(({ peer }) => peer === memberlist.self.peer)
+        : others.every(({ status }) => status === 'left')
+    return isLast ? 0 : receipts.unconfirmedCount
+  }
+
+  /** Resolves when each neighbour has all lasting values of this node, also those of others. */
   async passOnValues(): Promise<void> {
     const transfers = this.#parts.memberlist.neighbours().map((member) => this.#passOnTo(member))
-    await Promise.race([Promise.all(transfers), this.#timeUp])
+    await settledOrAborted(transfers, this.#over.signal)
+  }
+
+  /** Resolves when this node owes no more writes. */
+  async passOnWrites(): Promise<void> {
+    const { memberlist, clock } = this.#parts
+    const asking = new Set<Member>()
+
+    while (this.owesWrites && !this.#over.signal.aborted) {
+      for (const member of memberlist.neighbours()) {
+        if (asking.has(member) || this.#hasWrites(member)) continue
+        asking.add(member)
+        void this.#askForReceipt(member).then(() => asking.delete(member))
+      }
+      await pause(clock, lookMs, this.#over.signal)
+    }
   }
 
   /** A published goodbye can get lost, and the node would be missed as dead. A sync repeats it. */
@@ -41,8 +95,38 @@ export class HandOver {
     if (this.#over.signal.aborted) return
 
     const syncs = memberlist.neighbours().map(({ peer }) => client.sync(peer, 'hand-over'))
-    await Promise.race([Promise.all(syncs), this.#timeUp])
+    await settledOrAborted(syncs, this.#over.signal)
+  }
+
+  end(): void {
+    this.#cancelTimeout()
     this.#over.abort()
+  }
+
+  /** A simulated LAN delivers what is published. Tests there await a stop while time stands still. */
+  #hasWrites(member: Member): boolean {
+    const { receipts, gossip, network } = this.#parts
+    if (receipts.hasConfirmedAll(member)) return true
+
+    const isSimulated = network.isUnlimited?.(member.peer) === true
+    return isSimulated && member.status === 'alive' && !gossip.hasAnnounced
+  }
+
+  /** A member can reconnect, and a node that has just started can still be dialling. */
+  #expectsNeighbour(): boolean {
+    const { memberlist, seeds, client } = this.#parts
+    if (client.firstSyncAt !== undefined) return memberlist.others().some(isLive)
+
+    const isDialled = ({ status, contact }: Member): boolean =>
+      status === 'unheard' && contact.attempts.failures === 0
+    return seeds.isInFirstDial([memberlist.self.peer]) || memberlist.others().some(isDialled)
+  }
+
+  async #askForReceipt({ peer }: Member): Promise<void> {
+    const { gossip, client, clock } = this.#parts
+    gossip.commitAll()
+    await client.syncFeeds(peer, 'hand-over')
+    await pause(clock, pauseMs, this.#over.signal)
   }
 
   async #passOnTo(member: Member): Promise<void> {

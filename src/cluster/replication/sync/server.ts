@@ -12,6 +12,7 @@ import type { Gossip } from '../gossip.ts'
 import type { Receiver } from '../receiver.ts'
 import type { DigestExchange } from './compat-0.4.ts'
 import { joinParts, type LastingAnswer, type LastingExchange } from './lasting-exchange.ts'
+import type { Receipts } from './receipts.ts'
 import { answerInquiry } from './state-inquiry.ts'
 
 export interface ServerParts {
@@ -21,6 +22,7 @@ export interface ServerParts {
   readonly states: ReadonlyMap<string, ClusterState>
   readonly exchange: LastingExchange
   readonly digests: DigestExchange
+  readonly receipts: Receipts
   readonly clock: Clock
   readonly events: EventSink<ReplicationEvent>
 }
@@ -45,7 +47,7 @@ export class SyncServer {
 
   /** Takes a request. Each part of the response is made when the network is ready to send it. */
   respond(peer: string, data: Uint8Array, stage: Stage): Iterable<Uint8Array> {
-    const { memberlist, receiver } = this.#parts
+    const { memberlist, receiver, receipts } = this.#parts
     const request = SyncRequest.decode(data)
     const asker = memberlist.getOrAdd(peer)
     if (request.heartbeat.peer === peer) {
@@ -53,6 +55,8 @@ export class SyncServer {
     }
 
     const lengths = new Map(request.versions.map((each) => [each.peer, each.length]))
+    receipts.onLength(asker, lengths.get(memberlist.self.peer) ?? 0, receipts.mark)
+
     const passedOn = memberlist.others().filter((member) => member !== asker && canPassOn(member))
     const sync = { asker, request, lengths, passedOn, stage }
     return this.#response(sync, this.#compareLasting(sync))
