@@ -82,7 +82,6 @@ export class Engine {
     this.describe()
     lasting.restore()
     author.restore()
-    this.#setSeeds()
     this.#events.flush()
     this.#reporter.reportMove(store.cluster)
 
@@ -94,6 +93,7 @@ export class Engine {
     await gossip.prepare()
     await network.start(memberlist.self.feed.identity, this.#networkHandlers())
 
+    this.#setSeeds()
     gossip.start()
     this.#tick()
     detector.start()
@@ -385,7 +385,7 @@ export class Engine {
     lasting.checkClocks()
     this.#events.run(lasting.tidy(settings.deletionsMax))
     this.#events.run(author.tidy())
-    readiness.keepFar()
+    readiness.save()
     scheduler.tick()
     this.#events.flush()
   }

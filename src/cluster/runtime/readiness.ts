@@ -1,23 +1,12 @@
-/**
- * Decides when a node that starts has joined: when it knows what the others know, or has given them
- * the time that their links need.
- *
- * A complete sync proves that only if the neighbour has joined itself:
- *
- * 1. B and C are new, and start together in a branch. B has the head office as its seed.
- * 2. They find each other within milliseconds, and their sync brings nothing.
- * 3. B's dial and its sync across the WAN link take many seconds.
- *
- * So B waits for its seed, and tells C that it is `fetching`. C asks again until that is over.
- */
+/** Collects the facts for `join-verdict.ts` while a node starts, and asks for those that it lacks. */
 import { every, type Cancel, type Clock } from '../environment.ts'
 import type { Stage } from '../feed/messages.ts'
 import type { Diagnosis } from '../membership/connectivity/diagnosis.ts'
 import type { Seeds } from '../membership/connectivity/seeds.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
-import { isLive } from '../membership/liveness/health.ts'
+import { hasEnded } from '../membership/liveness/health.ts'
 import { wanTimeoutRangeMs } from '../membership/liveness/timeouts.ts'
-import { isDescribed, type Member } from '../membership/member.ts'
+import { isDescribed, placeOf, type Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
 import { limits } from '../network/limits.ts'
 import type { Replica } from '../replication/replica.ts'
@@ -25,12 +14,27 @@ import type { SyncClient } from '../replication/sync/client.ts'
 import type { SyncScheduler } from '../replication/sync/scheduler.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 import type { Telemetry } from '../telemetry.ts'
+import { stageOf, waitOf, type JoinFacts, type Source, type Wait } from './join-verdict.ts'
 
-/** A node that starts looks so often whether it has joined. */
+/** How often a node that starts checks whether it has joined. */
 const lookMs = 25
 
 /** A neighbour that this node waits for is asked again after this time. */
 const repeatMs = 200
+
+/** Each phrase continues "this node waits for". */
+const phrases: Readonly<Record<Wait['reason'], (servers: string) => string>> = {
+  values: (servers) => `the shared values of ${servers}`,
+  feeds: (servers) => `the states of ${servers}`,
+  neighbours: (servers) => `the initial sync of ${servers}`,
+  'far-server': () => 'a server at another site to reconnect',
+  seed: () => 'a configured peer to respond',
+  search: () => 'other servers to be discovered',
+}
+
+interface MemberSource extends Source {
+  readonly member: Member
+}
 
 export interface ReadinessParts {
   readonly memberlist: Memberlist
@@ -38,9 +42,9 @@ export interface ReadinessParts {
   readonly replica: Pick<Replica, 'isSwitching'>
   readonly seeds: Pick<Seeds, 'isConnecting' | 'isInFirstDial'>
   readonly diagnosis: Pick<Diagnosis, 'stalled'>
-  readonly client: Pick<SyncClient, 'firstSyncAt'>
-  readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request'>
-  readonly store: Pick<NodeStore, 'far' | 'keepFar'>
+  readonly client: Pick<SyncClient, 'firstSyncAt' | 'syncedWith'>
+  readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request' | 'requestNow'>
+  readonly store: Pick<NodeStore, 'far' | 'keepFar' | 'isRestored' | 'keepJoined'>
   readonly clock: Clock
   readonly telemetry: Telemetry
 }
@@ -51,7 +55,8 @@ export class Readiness {
   #startedAt = Number.POSITIVE_INFINITY
   /** When it last asked its neighbours again. */
   #askedAt = Number.NEGATIVE_INFINITY
-  #hasJoined = false
+  /** Undefined once this node has joined. */
+  #wait: Wait<MemberSource> | undefined = { reason: 'search', sources: [] }
   #cancelLooks: Cancel = () => {}
 
   constructor(parts: ReadinessParts) {
@@ -60,23 +65,31 @@ export class Readiness {
 
   /** Once true it stays true. */
   get hasJoined(): boolean {
-    return this.#hasJoined
+    return this.#wait === undefined
+  }
+
+  /** Continues "this node waits for". Undefined once it has joined. */
+  get waitingFor(): string | undefined {
+    if (this.#wait === undefined) return undefined
+
+    const places = this.#wait.sources.map(({ member }) => placeOf(member))
+    return phrases[this.#wait.reason](places.slice(0, 3).join(', ') || 'the other servers')
+  }
+
+  /** Whether this node has the values of its last run, and no newer ones are arriving. */
+  get isRestored(): boolean {
+    return this.#parts.store.isRestored && this.#wait?.reason !== 'values'
   }
 
   /** What this node tells a neighbour. It expects nothing from that one, or both would wait. */
   stageFor(asker: string): Stage {
-    if (this.#hasJoined) return 'joined'
-
-    const others = this.#possibleSources().filter(({ peer }) => peer !== asker)
-    const isFetching =
-      this.#awaitsSeed(asker) || others.some((member) => isAhead(member) || isUnasked(member))
-    return isFetching ? 'fetching' : 'searching'
+    return this.hasJoined ? 'joined' : stageOf(this.#facts(asker))
   }
 
   start(): void {
     const { clock } = this.#parts
     this.#startedAt = clock.now()
-    this.#cancelLooks = every(clock, lookMs, () => this.#look(clock.now()))
+    this.#cancelLooks = every(clock, lookMs, () => this.#look())
   }
 
   stop(): void {
@@ -84,12 +97,13 @@ export class Readiness {
   }
 
   /**
-   * Stores the far members for the next run. Behind NAT it is they who must connect, and nothing
-   * shows that they are on their way.
+   * Stores for the next run that the disk is complete, and which members are far. Behind NAT it is
+   * they who must connect, and nothing shows that they are on their way.
    */
-  keepFar(): void {
-    const { memberlist, detector, store } = this.#parts
+  save(): void {
+    const { memberlist, detector, client, store } = this.#parts
     if (!this.hasJoined) return
+    if (client.firstSyncAt !== undefined) store.keepJoined()
 
     // The timeouts are rounded coarsely, so that they are seldom written.
     const stepMs = wanTimeoutRangeMs.min
@@ -102,93 +116,101 @@ export class Readiness {
     store.keepFar(timeouts)
   }
 
-  #look(now: number): void {
-    const { scheduler, telemetry } = this.#parts
-    const sources = this.#possibleSources()
-    const hasMetCluster = sources.some(({ sync }) => sync.stage === 'joined')
+  #look(): void {
+    const { clock, telemetry } = this.#parts
+    const before = this.#wait
+    this.#wait = waitOf(this.#facts())
 
-    const awaited = sources.filter(
-      (member) => isAhead(member) || (!hasMetCluster && mayBringValues(member)),
-    )
-    if (awaited.length > 0) {
-      if (scheduler.isSyncing || now < this.#askedAt + repeatMs) return
-
-      this.#askedAt = now
-      for (const { peer, isConnected } of awaited) {
-        if (isConnected) scheduler.request('joining', peer)
-      }
+    if (this.#wait === undefined) {
+      this.#cancelLooks()
+      telemetry.debug(`this node is ready after ${Math.round(clock.now() - this.#startedAt)} ms`)
       return
     }
-
-    if (!hasMetCluster && this.#awaitsSeed()) return
-    if (!this.#hasAllFeeds(sources, now)) return
-
-    this.#hasJoined = true
-    this.#cancelLooks()
-    telemetry.debug(`this node is ready after ${Math.round(now - this.#startedAt)} ms`)
+    if (this.#wait.reason !== before?.reason)
+      telemetry.debug(`this node waits for ${this.waitingFor}`)
+    this.#askAgain(this.#wait)
   }
 
-  #awaitsSeed(...reached: readonly string[]): boolean {
-    const { memberlist, seeds } = this.#parts
-    const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
-    return seeds.isInFirstDial([...connected, ...reached])
+  #askAgain({ reason, sources }: Wait<MemberSource>): void {
+    const { scheduler, clock } = this.#parts
+    if (reason === 'feeds' || clock.now() < this.#askedAt + repeatMs) return
+
+    // This node has all feeds by now, so far neighbours need not take turns. But it does not compete
+    // for the WAN link with a near one that is fetching.
+    const members = sources.map(({ member }) => member).filter(({ isConnected }) => isConnected)
+    const areFar = members.every(({ health }) => health.link?.isNear === false)
+    const isParallel = reason === 'neighbours' && areFar
+    if (members.length === 0 || (scheduler.isSyncing && !isParallel)) return
+
+    this.#askedAt = clock.now()
+    for (const { peer } of members) {
+      if (isParallel) scheduler.requestNow('joining', peer)
+      else scheduler.request('joining', peer)
+    }
   }
 
-  #hasAllFeeds(members: readonly Member[], now: number): boolean {
-    const { memberlist, replica, seeds, client, scheduler, store } = this.#parts
-    if (replica.isSwitching) return false
+  #facts(...ignoredPeers: readonly string[]): JoinFacts<MemberSource> {
+    const { memberlist, replica, client, scheduler, store, clock } = this.#parts
+    const now = clock.now()
+    const deadline = Math.max(this.#startedAt, client.firstSyncAt ?? 0) + limits.aloneMs
 
-    const { firstSyncAt } = client
     const feeds = memberlist.all().map(({ feed }) => feed)
     const known = new Set(
       feeds.filter((feed) => feed.isActive && feed.isComplete).map(({ entity }) => entity),
     )
+    const members = this.#reachableMembers().filter(({ peer }) => !ignoredPeers.includes(peer))
 
-    const awaitsFarServer = Object.entries(store.far).some(
-      ([entity, timeoutMs]) => now < this.#startedAt + timeoutMs && !known.has(entity),
-    )
-    if (awaitsFarServer) return false
-
-    const isMeeting = seeds.isConnecting || members.some(({ isConnected }) => isConnected)
-    if (firstSyncAt === undefined && isMeeting) return false
-
-    // At first this node also waits for members that discovery found, or that others passed on.
-    // Later these have stopped, or cannot be reached.
-    const isEarly = now < Math.max(this.#startedAt, firstSyncAt ?? 0) + limits.aloneMs
-    const awaited = members.filter((member) => {
-      if (member.status === 'unheard') return isEarly || member.isConnected
-      // The feed of a run that has stopped comes with a sync, or never.
-      const isLost = member.health.returnsAt !== undefined && !isDescribed(member)
-      return isLive(member) && !(isLost && firstSyncAt !== undefined)
-    })
-    const isUnsettled = awaited.length === 0 || scheduler.isSyncing || awaited.some(isOpening)
-    if (isEarly && isUnsettled) return false
-
-    return awaited.every(
-      ({ feed, wasElected }) => known.has(feed.entity) || (wasElected && feed.isComplete),
-    )
+    return {
+      sources: members.map((member) => sourceOf(member, known)),
+      isRestored: store.isRestored,
+      syncedWith: client.syncedWith,
+      seeds: this.#seedProgress(ignoredPeers),
+      missesFarServer: Object.entries(store.far).some(
+        ([entity, timeoutMs]) => now < this.#startedAt + timeoutMs && !known.has(entity),
+      ),
+      isSyncing: scheduler.isSyncing,
+      isApplying: replica.isSwitching,
+      isPastDeadline: now >= deadline,
+    }
   }
 
-  /** The states of an ignored or a stalled member do not arrive, however long this node waits. */
-  #possibleSources(): Member[] {
-    const { memberlist, diagnosis } = this.#parts
+  #seedProgress(ignoredPeers: readonly string[]): JoinFacts['seeds'] {
+    const { memberlist, seeds } = this.#parts
+    const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
+    if (seeds.isInFirstDial([...connected, ...ignoredPeers])) return 'dialling'
+    return seeds.isConnecting ? 'retrying' : 'tried'
+  }
+
+  /** The states of the other members do not arrive, however long this node waits. */
+  #reachableMembers(): Member[] {
+    const { memberlist, diagnosis, client } = this.#parts
     const stalled = diagnosis.stalled()
+    // The feed of a run that has stopped comes with the first sync, or never.
+    const isLost = (member: Member): boolean =>
+      member.health.returnsAt !== undefined && !isDescribed(member) && client.syncedWith !== 'none'
+
     return memberlist
       .others()
+      .filter((member) => !hasEnded(member) && !isLost(member))
       .filter((member) => !member.feed.isIgnored && !stalled.includes(member))
   }
 }
 
-/** After a sync that was cut off, this node waits until the member is dead or relayed. */
-const isAhead = ({ sync, isConnected, status }: Member): boolean =>
-  sync.isAhead && (isConnected || status === 'suspect')
+/** `known` are the entities whose states this node has. */
+function sourceOf(member: Member, known: ReadonlySet<string>): MemberSource {
+  const { feed, sync, status, isConnected, wasElected } = member
+  return {
+    member,
+    link: linkOf(member),
+    stage: sync.stage,
+    // After a sync that was cut off, this node waits until the member is dead or relayed.
+    isAhead: sync.isAhead && (isConnected || status === 'suspect'),
+    isFeedMissing: !known.has(feed.entity) && !(wasElected && feed.isComplete),
+  }
+}
 
-const isUnasked = ({ sync, isConnected }: Member): boolean =>
-  isConnected && sync.stage === undefined
-
-const mayBringValues = (member: Member): boolean =>
-  isUnasked(member) || (member.isConnected && member.sync.stage === 'fetching')
-
-/** A sync brings the states of a neighbour before its connection is open. */
-const isOpening = ({ contact, isConnected, status }: Member): boolean =>
-  contact.addresses.length > 0 && !isConnected && status === 'alive'
+function linkOf({ isConnected, status, contact }: Member): Source['link'] {
+  if (isConnected) return 'connected'
+  if (status === 'unheard') return 'found'
+  return status === 'alive' && contact.addresses.length > 0 ? 'opening' : 'relayed'
+}

@@ -17,8 +17,12 @@ const lookUpMs = { soon: 3000, usual: 30_000 }
 /** A name server that works answers within this time, also across a WAN link. */
 const answerMs = 1500
 
+/** A node that works completes its handshake within this time. A frozen one only accepts TCP. */
+const handshakeMs = 5500
+
 export interface Seed extends Attempts {
   readonly address: string
+  readonly addedAt: number
   /** `configured` if the user gave the address, or a name that has it. */
   kind: 'configured' | 'remembered'
   nextAt: number
@@ -76,13 +80,13 @@ export class Seeds {
 
   /**
    * Whether the first dial of a configured server is under way, or has reached one that is not
-   * among these neighbours yet. Unlike `isConnecting`, it is soon false for a dead address or
-   * name server.
+   * among these neighbours yet. Unlike `isConnecting`, it is soon false for a dead address, a
+   * frozen node or a silent name server.
    */
   isInFirstDial(neighbours: readonly string[]): boolean {
-    const isOpening = ({ peer, failures, opensUntil }: Seed): boolean =>
+    const isOpening = ({ peer, failures, addedAt, opensUntil }: Seed): boolean =>
       peer === undefined
-        ? failures === 0
+        ? failures === 0 && this.#clock.now() < addedAt + handshakeMs
         : !neighbours.includes(peer) && this.#clock.now() < opensUntil
     const isNew = ({ givenAt }: Name): boolean => this.#clock.now() < givenAt + answerMs
     return this.#unresolved().some(isNew) || this.#hasConfigured(isOpening)
@@ -136,7 +140,7 @@ export class Seeds {
     const before = new Map(this.#all.map((seed) => [seed.address, seed]))
 
     this.#all = [...new Set([...configured, ...this.#remembered])].map((address) => {
-      const seed = before.get(address) ?? newSeed(address)
+      const seed = before.get(address) ?? newSeed(address, this.#clock.now())
       seed.kind = configured.has(address) ? 'configured' : 'remembered'
       return seed
     })
@@ -168,6 +172,14 @@ export class Seeds {
   }
 }
 
-function newSeed(address: string): Seed {
-  return { address, kind: 'remembered', nextAt: 0, failures: 0, peer: undefined, opensUntil: 0 }
+function newSeed(address: string, addedAt: number): Seed {
+  return {
+    address,
+    addedAt,
+    kind: 'remembered',
+    nextAt: 0,
+    failures: 0,
+    peer: undefined,
+    opensUntil: 0,
+  }
 }

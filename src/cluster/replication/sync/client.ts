@@ -68,6 +68,15 @@ export class SyncClient {
     return this.#firstSyncAt
   }
 
+  /** Whether a sync was completed with a member that had joined, or only with starting ones. */
+  get syncedWith(): 'joined' | 'starting' | 'none' {
+    if (this.#firstSyncAt === undefined) return 'none'
+    const hasMetCluster = this.#parts.memberlist
+      .others()
+      .some(({ sync }) => sync.stage === 'joined')
+    return hasMetCluster ? 'joined' : 'starting'
+  }
+
   /** Fetches all that a peer has and this node lacks. It never rejects. */
   sync(peer: string, trigger: Trigger, inquiry: Inquiry = []): Promise<SyncResult> {
     return this.#run(peer, trigger, (sync) => this.#fetchAll(sync, inquiry))
@@ -214,7 +223,7 @@ export class SyncClient {
 
   #takeHeader(member: OtherMember, header: SyncResponse, askedAt: number): void {
     const { memberlist, detector, digests } = this.#parts
-    if (header.differs === true && member.sync.stage !== 'joined') member.sync.isAhead = true
+    if (member.sync.stage !== 'joined' && this.#promisesValues(header)) member.sync.isAhead = true
     this.#measure(member, header, askedAt)
     if (header.groups !== undefined) digests.noteLaterRelease(member)
     this.#noticeRollback(header)
@@ -223,6 +232,20 @@ export class SyncClient {
       const left = memberlist.find(peer)
       if (left !== undefined) detector.onLeft(left, 'said-goodbye')
     }
+  }
+
+  /**
+   * In a busy cluster the lasting values differ in every sync. More than the writes in flight come
+   * only from the first node that has joined, and together with the feed of a new server.
+   */
+  #promisesValues({ differs, feeds, stage = 'joined' }: SyncResponse): boolean {
+    const { memberlist } = this.#parts
+    if (differs !== true) return false
+    if (stage === 'joined' && this.syncedWith !== 'joined') return true
+
+    const isNew = (peer: string): boolean =>
+      peer !== memberlist.self.peer && memberlist.find(peer)?.description === undefined
+    return feeds.some(({ peer, isActive }) => isActive && isNew(peer))
   }
 
   #measure({ sync }: Member, { wallMs }: SyncResponse, askedAt: number): void {

@@ -62,6 +62,11 @@ export class SyncScheduler {
     this.#beginNext()
   }
 
+  /** Syncs with a peer beside all others, unless a sync with it is under way. */
+  requestNow(trigger: Trigger, peer: string): void {
+    if (!this.#isStopped && !this.#running.has(peer)) void this.#run(peer, trigger)
+  }
+
   /** Syncs with the next neighbour after half a heartbeat. A later call starts the wait anew. */
   requestSoon(trigger: Trigger): void {
     const { memberlist, clock } = this.#parts
@@ -119,10 +124,7 @@ export class SyncScheduler {
     const near = waiting.filter(([peer]) => !this.#isFar(peer))
     const far = waiting.filter(([peer]) => this.#isFar(peer))
     for (const [peer, trigger] of [...near, ...far]) {
-      if (this.#mustWait(peer, now)) continue
-      this.#waiting.delete(peer)
-      this.#running.set(peer, now)
-      void this.#run(peer, trigger)
+      if (!this.#mustWait(peer, now)) void this.#run(peer, trigger)
     }
 
     if (this.#waiting.size > 0) {
@@ -157,6 +159,9 @@ export class SyncScheduler {
   }
 
   async #run(peer: string, trigger: Trigger): Promise<void> {
+    this.#waiting.delete(peer)
+    this.#running.set(peer, this.#parts.clock.now())
+
     // A peer that does not respond is dead, or its next heartbeat leads to another sync.
     await this.#parts.client.sync(peer, trigger)
     this.#running.delete(peer)

@@ -1,0 +1,89 @@
+/**
+ * Whether a node that starts has joined, as a pure function of what it knows. `src/README.md` has
+ * the table.
+ *
+ * A complete sync proves that a node has the cluster's values only if the neighbour has joined:
+ *
+ * 1. B and C are new, and start together in a branch. B has the head office as its seed.
+ * 2. They find each other within milliseconds, and their sync brings nothing.
+ * 3. B's dial and its sync across the WAN link take many seconds.
+ *
+ * So B waits for its seed, and tells C that it is `fetching`. C asks again until that is over.
+ */
+import type { Stage } from '../feed/messages.ts'
+
+/** Another node from which states can arrive. */
+export interface Source {
+  /** `found` by discovery or in a sync, `opening` if it is alive and being dialled. */
+  readonly link: 'connected' | 'opening' | 'relayed' | 'found'
+  /** What it said in the last complete sync. */
+  readonly stage: Stage | undefined
+  /** Whether a sync with it has found lasting values, and has not brought them all yet. */
+  readonly isAhead: boolean
+  readonly isFeedMissing: boolean
+}
+
+export interface JoinFacts<Of extends Source = Source> {
+  readonly sources: readonly Of[]
+  /** Whether the disk has the values that the cluster had at the end of the last run. */
+  readonly isRestored: boolean
+  /** The furthest that any sync has got: with a node that has joined, or with a `starting` one. */
+  readonly syncedWith: 'joined' | 'starting' | 'none'
+  /** `retrying` lasts until each configured address has had the time of the slowest link. */
+  readonly seeds: 'dialling' | 'retrying' | 'tried'
+  /** Whether a far server of the last run is missing, and is still within its timeout. */
+  readonly missesFarServer: boolean
+  readonly isSyncing: boolean
+  /** Whether the keys of a feed are still being computed. */
+  readonly isApplying: boolean
+  /** After its deadline a node no longer waits for servers that may not exist. */
+  readonly isPastDeadline: boolean
+}
+
+/** What a node waits for, and from which sources. */
+export interface Wait<Of extends Source = Source> {
+  readonly reason: 'values' | 'feeds' | 'neighbours' | 'far-server' | 'seed' | 'search'
+  readonly sources: readonly Of[]
+}
+
+/** Undefined if the node has joined. The first row that applies decides. */
+export function waitOf<Of extends Source>(facts: JoinFacts<Of>): Wait<Of> | undefined {
+  const { sources, syncedWith } = facts
+
+  const ahead = sources.filter(({ isAhead }) => isAhead)
+  if (ahead.length > 0) return { reason: 'values', sources: ahead }
+
+  const unread = sources.filter(({ link, isFeedMissing }) => isFeedMissing && link !== 'found')
+  if (unread.length > 0 || facts.isApplying) return { reason: 'feeds', sources: unread }
+
+  const promising = syncedWith === 'joined' ? [] : sources.filter(mayBringValues)
+  if (promising.length > 0) return { reason: 'neighbours', sources: promising }
+
+  if (facts.missesFarServer) return { reason: 'far-server', sources: [] }
+  if (awaitsSeed(facts)) return { reason: 'seed', sources: [] }
+  if (!facts.isPastDeadline && isSearching(facts)) return { reason: 'search', sources: [] }
+  return undefined
+}
+
+/** What a node that has not joined tells a neighbour. The facts must leave that neighbour out. */
+export function stageOf({ sources, seeds, isRestored, missesFarServer }: JoinFacts): Stage {
+  const isSending = ({ link, isAhead, isFeedMissing }: Source): boolean =>
+    isAhead || (link === 'connected' && isFeedMissing)
+  const needsSeed = seeds === 'dialling' && (!isRestored || missesFarServer)
+  return needsSeed || sources.some(isSending) ? 'fetching' : 'searching'
+}
+
+const mayBringValues = ({ link, stage }: Source): boolean =>
+  link === 'connected' && stage !== 'searching'
+
+/** The less a node has, the longer it waits for an address that has not answered. */
+function awaitsSeed({ seeds, syncedWith, isRestored }: JoinFacts): boolean {
+  if (syncedWith === 'none') return isRestored ? seeds === 'dialling' : seeds !== 'tried'
+  return syncedWith === 'starting' && !isRestored && seeds === 'dialling'
+}
+
+function isSearching({ sources, isSyncing }: JoinFacts): boolean {
+  const isOnItsWay = ({ link, isFeedMissing }: Source): boolean =>
+    link === 'opening' || isFeedMissing
+  return sources.length === 0 || isSyncing || sources.some(isOnItsWay)
+}
