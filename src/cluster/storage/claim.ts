@@ -8,11 +8,10 @@
  * A node claims its store by keeping the file CLAIM open. All threads and all copies of this
  * library share the descriptors of their process, and a crash leaves none behind.
  */
-import { closeSync, existsSync, fstatSync, openSync, readdirSync } from 'node:fs'
+import { closeSync, fstatSync, openSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { inUse, isDiskFull } from './errors.ts'
 
-/** Windows has no such directory, and no fcntl locks either. */
 const descriptorDirectory = '/dev/fd'
 
 export class Claim {
@@ -37,9 +36,20 @@ export class Claim {
 }
 
 function isOpenTwice(own: number): boolean {
+  const others = openDescriptors().filter((other) => other !== own)
   const file = fileOf(own)
-  const all = existsSync(descriptorDirectory) ? readdirSync(descriptorDirectory).map(Number) : []
-  return all.some((other) => other !== own && fileOf(other) === file)
+  return others.some((other) => fileOf(other) === file)
+}
+
+/** Windows has no such list, and a sandbox can hide it. LevelDB then refuses the second node. */
+function openDescriptors(): number[] {
+  try {
+    return readdirSync(descriptorDirectory).map(Number)
+  } catch (error) {
+    const { code = '' } = error as NodeJS.ErrnoException
+    if (['ENOENT', 'EACCES', 'EPERM', 'ERR_ACCESS_DENIED'].includes(code)) return []
+    throw error
+  }
 }
 
 function fileOf(descriptor: number): string | undefined {

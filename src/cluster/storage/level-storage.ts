@@ -213,7 +213,9 @@ async function checkFiles(directory: string): Promise<string | undefined> {
 }
 
 async function writeFormat(file: string): Promise<void> {
-  await writeFile(`${file}.new`, `${JSON.stringify({ format, version })}\n`, { flush: true })
+  // The permission model of Node.js forbids fsync.
+  const flush = !('permission' in process)
+  await writeFile(`${file}.new`, `${JSON.stringify({ format, version })}\n`, { flush })
   await rename(`${file}.new`, file)
 }
 

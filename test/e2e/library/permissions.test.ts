@@ -1,0 +1,35 @@
+import { execFile } from 'node:child_process'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { describe, expect, test } from 'vitest'
+import { bundle } from '../../support/bundle.ts'
+import { makeDirectory } from '../../support/machine.ts'
+
+const directory = makeDirectory()
+
+describe('under the permission model of Node.js', () => {
+  test('a data directory opens without access to /dev/fd', async () => {
+    const script = `
+      const { createNode } = await import(process.argv[1])
+      const node = createNode({ dataDirectory: process.argv[2], mdns: false, listen: ['127.0.0.1:0'] })
+      await node.start()
+      await node.set('device_state', 'Custom:night', 'INUSE')
+      await node.stop()
+      await node.start()
+      console.log(node.get('device_state', 'Custom:night'))
+      await node.stop()`
+    const known = process.allowedNodeEnvironmentFlags
+    // The loader of LevelDB's addon looks for /etc/alpine-release.
+    const readable = [join(import.meta.dirname, '../../..'), directory, '/etc/alpine-release']
+    const flags = [
+      known.has('--permission') ? '--permission' : '--experimental-permission',
+      ...['--allow-addons', '--allow-net'].filter((flag) => known.has(flag)),
+      ...readable.map((path) => `--allow-fs-read=${path}`),
+      `--allow-fs-write=${directory}`,
+    ]
+
+    const words = ['--input-type=module', '-e', script, await bundle('src/index.ts'), directory]
+    const { stdout } = await promisify(execFile)(process.execPath, [...flags, ...words])
+    expect(stdout).toBe('INUSE\n')
+  })
+})
