@@ -17,10 +17,14 @@ export function leaderOf(
     description.channels.some((role) => role.channel === channel && role.publish),
   )
 
-  const votes = votesOf(publishers.filter(({ status }) => status === 'alive'))
-  if (serverCount > 1 && 2 * votes <= serverCount) return undefined
+  const voters = publishers.filter(({ status }) => status === 'alive')
+  if (serverCount > 1 && 2 * votesOf(voters) <= serverCount) return undefined
 
-  return publishers.filter(({ feed }) => feed.isActive).sort(byStart)[0]
+  // Each server that votes is a candidate. After a partition it is alive before its feed is active.
+  const active = publishers.filter(({ feed }) => feed.isActive)
+  const activeEntities = new Set(servers.flatMap(({ feed }) => (feed.isActive ? feed.entity : [])))
+  const returning = voters.filter(({ feed }) => !activeEntities.has(feed.entity))
+  return [...active, ...returning].sort(byStart)[0]
 }
 
 /** Each entity has one vote. */
