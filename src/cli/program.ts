@@ -162,6 +162,9 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
       { dataDir: options['dataDir'], config: options['config'] },
       terminal.env,
     )
+    const onWait = (what: string): void => {
+      terminal.stderr.write(`the node has just started, and waits for ${what}\n`)
+    }
     const call: Call = {
       args: parsed.args,
       options,
@@ -169,10 +172,14 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
       // Only commands that ask the node need its directory.
       get client() {
         if (options['node'] !== undefined) {
-          return new ControlClient('', parseRemoteNode(options['node'], options['tokenFile']))
+          return new ControlClient(
+            '',
+            parseRemoteNode(options['node'], options['tokenFile']),
+            onWait,
+          )
         }
         const { dataDir } = configuration.settings.general
-        if (dataDir) return new ControlClient(dataDir)
+        if (dataDir) return new ControlClient(dataDir, undefined, onWait)
         throw faultsError(configuration)
       },
     }

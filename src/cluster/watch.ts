@@ -2,6 +2,10 @@
  * Changes for `for await`. A reader that is slower than the changes gets the last value of each
  * key, so that the waiting changes never take more memory than the keys.
  */
+import type { ClusterState } from '../model/cluster-state.ts'
+import { isPattern, matcher } from '../model/name.ts'
+import { copyOf } from '../model/value.ts'
+import { onAbort } from './environment.ts'
 import type { ChangeEvent } from './views.ts'
 
 /** A change as a reader of `watch` gets it. */
@@ -20,7 +24,7 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
   #isOpen = true
 
   /** `onEnd` is called once. */
-  constructor(readonly onEnd: (watch: Watch<Value>) => void) {}
+  constructor(readonly onEnd: () => void) {}
 
   push(change: ChangeEvent<Value> | Omit<WatchedChange<Value>, 'skipped'>): void {
     if (!this.#isOpen) return
@@ -58,10 +62,58 @@ export class Watch<Value = unknown> implements AsyncIterableIterator<WatchedChan
     this.#isOpen = false
     this.#waiting.clear()
     for (const reader of this.#readers.splice(0)) reader({ done: true, value: undefined })
-    this.onEnd(this)
+    this.onEnd()
   }
 
   [Symbol.asyncIterator](): this {
     return this
+  }
+}
+
+interface OpenOptions {
+  readonly initial: boolean
+  readonly signal: AbortSignal | undefined
+}
+
+/** Watches, each with a test for the changes that it reports. */
+type Group = Map<Watch, (change: ChangeEvent) => boolean>
+
+/** The open watches of a node. A change costs nothing for those of other exact keys. */
+export class Watches {
+  /** By exact key. All watches of patterns are under undefined. */
+  readonly #groups = new Map<string | undefined, Group>()
+
+  open(state: ClusterState, pattern: string, { initial, signal }: OpenOptions): Watch {
+    const channel = state.channel.name
+    const exactKey = isPattern(pattern) ? undefined : pattern
+    const group: Group = this.#groups.get(exactKey) ?? new Map()
+    this.#groups.set(exactKey, group)
+
+    const ended = new AbortController()
+    const watch: Watch = new Watch(() => {
+      group.delete(watch)
+      if (group.size === 0) this.#groups.delete(exactKey)
+      ended.abort()
+    })
+    const matches = matcher(pattern)
+    group.set(watch, (change) => change.channel === channel && matches(change.key))
+
+    for (const key of initial ? state.keysMatching(pattern) : []) {
+      watch.push({ channel, key, before: undefined, after: copyOf(state.get(key)), by: undefined })
+    }
+    onAbort(signal, ended.signal, () => watch.end())
+    return watch
+  }
+
+  push(change: ChangeEvent): void {
+    if (this.#groups.size === 0) return
+
+    for (const group of [this.#groups.get(change.key), this.#groups.get(undefined)]) {
+      for (const [watch, isWatched] of group ?? []) if (isWatched(change)) watch.push(change)
+    }
+  }
+
+  endAll(): void {
+    for (const group of this.#groups.values()) for (const watch of group.keys()) watch.end()
   }
 }

@@ -48,6 +48,9 @@ export const NodeInfo = shape('NodeInfo', {
   pid: count,
   startedAt: time,
   joined: Type.Optional(Type.Boolean({ description: 'Whether its initial sync is complete.' })),
+  waitingFor: Type.Optional(
+    Type.String({ description: 'What it waits for, until it has joined.' }),
+  ),
   missing: Type.Optional(
     Type.Immutable(
       Type.Array(text, { description: 'Known servers that are down, and not listed as members.' }),

@@ -28,6 +28,9 @@ export function matcher(...patterns: readonly string[]): (name: string) => boole
   return (name) => parts.some((pieces) => matches(name, pieces))
 }
 
+/** Whether it can match more than itself. */
+export const isPattern = (name: string): boolean => name.includes('*')
+
 /** Searches the pieces from left to right and never goes back, so that no pattern is slow. */
 function matches(name: string, pieces: readonly string[]): boolean {
   const first = pieces[0] ?? ''

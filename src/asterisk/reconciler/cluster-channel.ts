@@ -108,7 +108,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
 
     const write =
       value === undefined
-        ? this.#node.unset(this.#name, key)
+        ? this.#node.cleanUp(this.#name, key)
         : this.#node.set(this.#name, key, value as ValueOf<Name>, options)
     write.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error

@@ -22,6 +22,7 @@ const rules: readonly ((node: Inspected) => Iterable<Alarm>)[] = [
   openCluster,
   diskFaults,
   fullServers,
+  fullChannels,
   refusedValues,
   ignoredServers,
   differingClocks,
@@ -92,6 +93,15 @@ function* fullServers({ memberlist, entryLimit, settings }: Inspected): Generato
       'devices that do not exist any more, or raise entries_max on all servers.'
     const { entity } = member.feed
     yield { kind: 'entry-limit', subject: entity, entity, sentence }
+  }
+}
+
+function* fullChannels({ memberlist, entryLimit, settings }: Inspected): Generator<Alarm> {
+  for (const channel of entryLimit.fullChannels()) {
+    const sentence =
+      `The cluster has reached its limit of ${settings.entriesMax} keys, so no server can add ` +
+      `lasting keys to ${channel}; existing ones stay. Delete values, or raise entries_max on all servers.`
+    yield { kind: 'entry-limit', subject: channel, entity: memberlist.self.feed.entity, sentence }
   }
 }
 

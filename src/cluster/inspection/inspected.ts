@@ -22,7 +22,7 @@ export interface Inspected {
   readonly replica: Pick<Replica, 'states'>
   readonly lasting: Pick<LastingValues, 'winnerOf' | 'valueOf' | 'registers' | 'expiryClock'>
   readonly author: Pick<Author, 'expiresAt'>
-  readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'firstRefusedKey'>
+  readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'fullChannels' | 'firstRefusedKey'>
   readonly readiness: { readonly hasJoined: boolean }
   readonly store: Pick<NodeStore, 'refusal' | 'loss' | 'keepsLastingValues'>
   /** A check and a measurement ask the neighbours with ordinary syncs. */

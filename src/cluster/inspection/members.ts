@@ -66,8 +66,7 @@ function lastingCountsOf(
 ): Pick<ChannelView, 'lastingValues' | 'deletions'> {
   if (registers === undefined || registers.buckets.keyCount === 0) return {}
 
-  const deletions = registers.deletionCount
-  return { lastingValues: registers.buckets.keyCount - deletions, deletions }
+  return { lastingValues: registers.valueCount, deletions: registers.deletionCount }
 }
 
 /** The run whose status is that of an entity, or of one server of a pair. */

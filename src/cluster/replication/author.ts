@@ -2,7 +2,7 @@
  * The entries of this node. The author gives them their time and stamp, publishes them, keeps them
  * on disk, and withdraws them when their lifetime is over.
  */
-import { isLasting, type AnyChannel } from '../../model/channel.ts'
+import { isLasting, keyFaultOf, type AnyChannel } from '../../model/channel.ts'
 import type { Stamp, Written } from '../../model/crdt/version.ts'
 import type { Work } from '../event-queue.ts'
 import type { OwnFeed } from '../feed/own-feed.ts'
@@ -30,6 +30,12 @@ export interface WriteOptions extends Lifetime {
   readonly kept?: boolean | undefined
   readonly time?: number | undefined
 }
+
+/**
+ * A deletion that a user asks for also defeats earlier writes that this node has not seen yet. A
+ * clean-up removes only what it has.
+ */
+export type Intent = 'deletion' | 'clean-up'
 
 export interface AuthorParts {
   readonly settings: Pick<Settings, 'name' | 'clock' | 'channels'>
@@ -134,7 +140,7 @@ export class Author {
    * Withdraws the own entry, or deletes a lasting key on all nodes. Resolves with whether it was
    * set.
    */
-  async withdraw(channel: AnyChannel, key: string): Promise<boolean> {
+  async withdraw(channel: AnyChannel, key: string, intent: Intent): Promise<boolean> {
     const { own, replica, lasting } = this.#parts
     if (!isLasting(channel, key)) {
       const wasSet = own.hasValue(channel.name, key)
@@ -146,6 +152,10 @@ export class Author {
     const wasShown = replica.states.get(channel.name)?.get(key) !== undefined
     const hasValue = lasting.winnerOf(channel.name, key)?.kind === 'value'
     if (hasValue) await this.#delete(channel, key, this.#nextTime(channel, key))
+    else if (intent === 'deletion' && keyFaultOf(channel, key) === undefined) {
+      // On a full disk the result is still that there was no such key.
+      await this.#delete(channel, key, this.#nextTime(channel, key))?.catch(reportedElsewhere)
+    }
     return wasShown
   }
 
@@ -238,6 +248,7 @@ export class Author {
 
   #assertCapacity(channel: AnyChannel, key: string): void {
     const { own, lasting, entryLimit } = this.#parts
+    if (isLasting(channel, key)) entryLimit.assertLastingCapacity(channel.name, key)
     if (entryLimit.isFarFromFull || own.hasValue(channel.name, key)) return
     entryLimit.assertCapacity(key, {
       isNewToCluster: lasting.winnerOf(channel.name, key) === undefined,

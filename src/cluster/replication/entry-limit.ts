@@ -2,11 +2,15 @@
  * The limit of entries. Each node keeps it by refusing new keys of its own, so that no lamp is
  * lost. Others ignore a node only if that fails, because it has a higher limit or is of release
  * 0.2.
+ *
+ * Lasting values outlive the feeds of their authors, so the limit also holds for the number of keys.
  */
+import type { ClusterState } from '../../model/cluster-state.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { hasEnded } from '../membership/liveness/health.ts'
 import type { Member } from '../membership/member.ts'
 import type { Memberlist } from '../membership/memberlist.ts'
+import type { LastingValues } from './lasting/lasting-values.ts'
 
 /** From this part of the limit on, a server that has its share cannot add keys. */
 export const fullPart = 0.9
@@ -17,13 +21,19 @@ export const fullPart = 0.9
  */
 const overdraft = 2
 
+export interface EntryLimitParts {
+  readonly memberlist: Memberlist
+  readonly states: ReadonlyMap<string, ClusterState>
+  readonly lasting: Pick<LastingValues, 'registers' | 'valueOf'>
+}
+
 export class EntryLimit {
   readonly entriesMax: number
-  readonly #memberlist: Memberlist
+  readonly #parts: EntryLimitParts
   #firstRefusedKey: string | undefined
 
-  constructor(memberlist: Memberlist, entriesMax: number) {
-    this.#memberlist = memberlist
+  constructor(parts: EntryLimitParts, entriesMax: number) {
+    this.#parts = parts
     this.entriesMax = entriesMax
   }
 
@@ -33,16 +43,32 @@ export class EntryLimit {
 
   /** Whether all can add keys, even if dead members return. It is quicker than `fullMembers`. */
   get isFarFromFull(): boolean {
-    return totalOf(this.#memberlist.all()) < fullPart * this.entriesMax
+    return totalOf(this.#parts.memberlist.all()) < fullPart * this.entriesMax
   }
 
   /** The live members that cannot add keys. */
   fullMembers(): Member[] {
-    const stored = this.#memberlist.live().filter(({ feed }) => !feed.isIgnored)
+    const stored = this.#parts.memberlist.live().filter(({ feed }) => !feed.isIgnored)
     const room = fullPart * this.entriesMax
     if (totalOf(stored) < room) return []
 
     return stored.filter(({ feed }) => feed.entryCount >= room / stored.length)
+  }
+
+  /**
+   * The channels that cannot get new lasting keys. One below its share still can, so that a large
+   * phone book does not keep a new mailbox dark.
+   */
+  fullChannels(): string[] {
+    const { states, lasting } = this.#parts
+    let keyCount = 0
+    for (const { size } of states.values()) keyCount += size
+    if (keyCount < this.entriesMax) return []
+
+    const share = this.entriesMax / states.size
+    return [...states.keys()].filter(
+      (name) => (lasting.registers.get(name)?.valueCount ?? 0) >= share,
+    )
   }
 
   /** Whether a member has too many entries to be stored beside the others. The largest give way. */
@@ -51,7 +77,7 @@ export class EntryLimit {
     if (entryCount > this.entriesMax) return true
 
     const isStored = (other: Member): boolean => !other.feed.isIgnored && !hasEnded(other)
-    const preferred = this.#memberlist
+    const preferred = this.#parts.memberlist
       .others()
       .filter((other) => other !== member && isStored(other) && other.feed.entryCount <= entryCount)
     return entryCount + totalOf(preferred) > overdraft * this.entriesMax
@@ -62,10 +88,20 @@ export class EntryLimit {
    * set is not new to the cluster.
    */
   assertCapacity(key: string, { isNewToCluster }: { readonly isNewToCluster: boolean }): void {
-    const { self } = this.#memberlist
+    const { self } = this.#parts.memberlist
     if (!this.fullMembers().includes(self)) return
     if (!isNewToCluster && self.feed.entryCount < this.entriesMax) return
 
+    this.#refuse(key)
+  }
+
+  /** Throws `limit-reached` unless this lasting key has a value, or can get one. */
+  assertLastingCapacity(channel: string, key: string): void {
+    if (!this.fullChannels().includes(channel)) return
+    if (this.#parts.lasting.valueOf(channel, key) === undefined) this.#refuse(key)
+  }
+
+  #refuse(key: string): never {
     this.#firstRefusedKey ??= key
     const message = `this server cannot add ${key}: the cluster has too many entries (entries_max)`
     throw new LampfieldError('limit-reached', message)

@@ -14,7 +14,7 @@ import { interfaceEntityId } from '../network/identity.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import type { Settings } from '../options.ts'
 import { createParts, type EngineEvent, type Parts } from './parts.ts'
-import type { WriteOptions } from '../replication/author.ts'
+import type { Intent, WriteOptions } from '../replication/author.ts'
 import { HandOver } from '../replication/sync/hand-over.ts'
 import { Reporter, type Listeners } from './reporter.ts'
 import { SelfDescription, type Role, type Run } from './self-description.ts'
@@ -116,6 +116,9 @@ export class Engine {
       this.parts.gossip.stop(goodbyeOf(returnMs))
     }
 
+    this.parts.roster.update(this.parts.departures.forgotten())
+    readiness.save()
+
     this.#cancelTick()
     for (const part of [lasting, scheduler, drain, detector, dialler, readiness]) part.stop()
     try {
@@ -168,8 +171,8 @@ export class Engine {
     return this.#input(() => this.parts.author.set(channel, key, value, options))
   }
 
-  withdraw(channel: AnyChannel, key: string): Promise<boolean> {
-    return this.#input(() => this.parts.author.withdraw(channel, key))
+  withdraw(channel: AnyChannel, key: string, intent: Intent): Promise<boolean> {
+    return this.#input(() => this.parts.author.withdraw(channel, key, intent))
   }
 
   drain(): Promise<void> {

@@ -65,7 +65,7 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   )
   const lasting = new LastingValues({ states, memberlist, store, clock, events })
   const replica = new Replica(states, memberlist, departures, lasting, events)
-  const entryLimit = new EntryLimit(memberlist, settings.entriesMax)
+  const entryLimit = new EntryLimit({ memberlist, states, lasting }, settings.entriesMax)
   const receiver = new Receiver({
     memberlist,
     detector,

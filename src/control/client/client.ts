@@ -2,7 +2,7 @@
 import { request, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { setTimeout } from 'node:timers/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { LogLevel } from '../../cluster/environment.ts'
 import type { DeviceState as State } from '../../model/device-state.ts'
 import { textMaxLength } from '../../model/database.ts'
@@ -59,6 +59,9 @@ const changeMaxMs = 5000
 /** An import or the deletion of a family takes seconds, and can wait for another one. */
 const bulkMaxMs = 600_000
 
+/** A request that has waited this long for the node to join says so. */
+const noticeMs = 1500
+
 const lengthLimits = `a name has at most ${nameMaxBytes} bytes, and a value at most ${textMaxLength} characters`
 
 /** Between two attempts to connect with a node that has stopped. */
@@ -113,6 +116,7 @@ export class ControlClient {
   constructor(
     readonly dataDirectory: string,
     readonly remote?: RemoteNode,
+    readonly onWait?: (waitingFor: string) => void,
   ) {}
 
   node = (): Promise<NodeInfo> => this.#request('/node')
@@ -235,7 +239,7 @@ export class ControlClient {
   ): AsyncGenerator<ReadEvent> {
     let lastEventId: string | undefined
     let hasBeenConnected = false
-    for (let isConnected = true; ; await setTimeout(retryMs)) {
+    for (let isConnected = true; ; await sleep(retryMs)) {
       try {
         const events = await this.#openEvents(wanted, lastEventId, (id) => (lastEventId = id))
         if (!isConnected) onConnection((isConnected = true))
@@ -275,9 +279,9 @@ export class ControlClient {
     options: ControlRequest,
     onProgress?: (progress: Progress) => void,
   ): Promise<Progress> {
-    // The first request notices soon if the node hangs.
-    await this.node()
-    const response = await this.#open('/db', { ...options, timeoutMs: bulkMaxMs })
+    const response = await this.#whileJoining(() =>
+      this.#open('/db', { ...options, timeoutMs: bulkMaxMs }),
+    )
     let last: Progress | Problem | undefined
     let cause: unknown
     try {
@@ -304,10 +308,18 @@ export class ControlClient {
     return this.#request(path, { method: 'DELETE' }).then(() => true, ifNotFound(false))
   }
 
-  /** For a request in which the node waits for others. A quick one first notices if it hangs. */
-  async #requestSlow<Result>(path: string, options: ControlRequest = {}): Promise<Result> {
-    await this.node()
-    return this.#request(path, { ...options, timeoutMs: clusterMaxMs })
+  /** For a request in which the node waits for others. */
+  #requestSlow<Result>(path: string, options: ControlRequest = {}): Promise<Result> {
+    return this.#whileJoining(() => this.#request(path, { ...options, timeoutMs: clusterMaxMs }))
+  }
+
+  /** A quick request first notices if the node hangs, and learns what the slow one may wait for. */
+  async #whileJoining<Result>(send: () => Promise<Result>): Promise<Result> {
+    const { waitingFor } = await this.node()
+    if (waitingFor === undefined) return send()
+
+    const notice = setTimeout(() => this.onWait?.(waitingFor), noticeMs)
+    return send().finally(() => clearTimeout(notice))
   }
 
   async #request<Result>(path: string, options: ControlRequest = {}): Promise<Result> {

@@ -2,12 +2,14 @@
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from '../../cluster/node.ts'
 import { fullPart } from '../../cluster/replication/entry-limit.ts'
+import { throwIfAborted } from '../../cluster/waiting.ts'
 import { databaseChannel, keyFaultOf } from '../../model/channel.ts'
 import { databaseTextFault } from '../../model/database.ts'
 import { isCallTarget } from '../../model/user-features.ts'
 import { invalid, LampfieldError } from '../../model/error.ts'
 import { ttlMaxMs } from '../../model/crdt/version.ts'
 import type { DatabaseValue, Progress } from '../schemas.ts'
+import { untilJoined } from './waits.ts'
 
 /**
  * As many values as a cluster has entries by default. As JSON, a value takes up to five lines, and
@@ -53,7 +55,7 @@ export function importFault({ key, value, expiresAt = 0 }: DatabaseValue): strin
 
 /**
  * Runs one import or deletion at a time, so that each is checked against what the last one left.
- * Nothing has changed before the first report.
+ * Nothing has changed before the first report, and nothing begins once its client has gone.
  */
 export class BulkWriter {
   #last: Promise<unknown> = Promise.resolve()
@@ -64,8 +66,8 @@ export class BulkWriter {
   ) {}
 
   /** Writes all values anew, but for expired ones and forwardings, which HTTP must not set. */
-  import(values: readonly DatabaseValue[], report: Report): Promise<void> {
-    return this.#inTurn(async () => {
+  import(values: readonly DatabaseValue[], report: Report, client: AbortSignal): Promise<void> {
+    return this.#inTurn(client, async () => {
       const { current, skipped } = importable(values)
       this.#assertCapacity(current)
 
@@ -78,8 +80,13 @@ export class BulkWriter {
   }
 
   /** Writes the values that differ, and then deletes the other keys: the family is never empty. */
-  replaceFamily(family: string, values: readonly DatabaseValue[], report: Report): Promise<void> {
-    return this.#inTurn(async () => {
+  replaceFamily(
+    family: string,
+    values: readonly DatabaseValue[],
+    report: Report,
+    client: AbortSignal,
+  ): Promise<void> {
+    return this.#inTurn(client, async () => {
       const { current, skipped } = importable(values)
       const foreign = values.findIndex(({ key }) => !isInFamily(key, family))
       if (foreign >= 0) {
@@ -91,6 +98,7 @@ export class BulkWriter {
         )
       }
 
+      await untilJoined(this.node, client)
       const wanted = new Map(current.map((value) => [value.key, value]))
       const present = new Map(this.#valuesOf(family).map((value) => [value.key, value]))
       const changed = [...wanted.values()].filter((value) => !isSame(value, present.get(value.key)))
@@ -112,9 +120,10 @@ export class BulkWriter {
     })
   }
 
-  deleteFamily(family: string, report: Report): Promise<void> {
-    return this.#inTurn(async () => {
+  deleteFamily(family: string, report: Report, client: AbortSignal): Promise<void> {
+    return this.#inTurn(client, async () => {
       if (!/[^/]/.test(family)) throw invalid('specify the family to delete, such as desk')
+      await untilJoined(this.node, client)
       const values = this.#valuesOf(family)
       await changeAll(
         this.node,
@@ -137,19 +146,31 @@ export class BulkWriter {
     return () => this.node.unset(databaseChannel, key)
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
-    const turn = this.#last.then(work)
+  #inTurn(client: AbortSignal, work: () => Promise<void>): Promise<void> {
+    const turn = this.#last.then(() => throwIfAborted(client)).then(work)
     // The caller gets the error from `turn`.
     this.#last = turn.catch(() => {})
     return turn
   }
 
-  /** A key that another server has set takes an entry on this one too. */
   #assertCapacity(values: readonly DatabaseValue[]): void {
-    const { node, entriesMax } = this
-    const added = values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length
+    const { node } = this
+    // A key that another server has set takes an entry on this one too.
     const live = node.members().filter(({ status }) => status !== 'dead' && status !== 'left')
-    const present = live.reduce((sum, { entries }) => sum + entries, 0)
+    this.#assertRoom(
+      live.reduce((sum, { entries }) => sum + entries, 0),
+      values.filter(({ key }) => node.own(databaseChannel, key) === undefined).length,
+    )
+
+    // The values of servers that have left are entries of no member.
+    this.#assertRoom(
+      node.channels().reduce((sum, { keys }) => sum + keys, 0),
+      values.filter(({ key }) => node.get(databaseChannel, key) === undefined).length,
+    )
+  }
+
+  #assertRoom(present: number, added: number): void {
+    const { entriesMax } = this
     if (added === 0 || present + added < fullPart * entriesMax) return
     throw new LampfieldError(
       'limit-reached',

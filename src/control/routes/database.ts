@@ -10,7 +10,8 @@ import { invalid, type LampfieldError } from '../../model/error.ts'
 import { isCallTarget } from '../../model/user-features.ts'
 import { apiRoot } from '../client/client.ts'
 import { BulkWriter, importLimits, isInFamily, type Report } from './database-bulk.ts'
-import { about, does, notFound, pathEnd, untilJoined, type App, type Sources } from './route.ts'
+import { about, does, notFound, pathEnd, type App, type Sources } from './route.ts'
+import { clientSignal, untilReadable } from './waits.ts'
 import { DatabaseValue, listOf, Progress, ttlMs } from '../schemas.ts'
 
 const channel = 'shared_db'
@@ -44,8 +45,8 @@ export function databaseRoutes(app: App, { node }: Sources): void {
   app.get(
     `${apiRoot}/db`,
     about('listValues', 'The shared values of a family', listOf(DatabaseValue), search),
-    async ({ query: { family, expiring } }) => {
-      await untilJoined(node)
+    async ({ query: { family, expiring } }, reply) => {
+      await untilReadable(node, clientSignal(reply))
       const values = node.list(channel).filter(({ key }) => isInFamily(key, family))
       return expiring ? values.filter(({ expiresAt }) => expiresAt !== undefined) : values
     },
@@ -150,7 +151,9 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
       ...upload,
     },
     async ({ body }, reply) => {
-      const progress = await progressOf((report) => writer.import(body.values, report))
+      const progress = await progressOf((report) =>
+        writer.import(body.values, report, clientSignal(reply)),
+      )
       return reply.type(linesType).send(progress)
     },
   )
@@ -168,9 +171,8 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
     `${apiRoot}/db`,
     { schema: { ...replace, body, response: { ...replace.response, ...lines } }, ...upload },
     async ({ query, body }, reply) => {
-      await untilJoined(node)
       const progress = await progressOf((report) =>
-        writer.replaceFamily(query.family, body.values, report),
+        writer.replaceFamily(query.family, body.values, report, clientSignal(reply)),
       )
       return reply.type(linesType).send(progress)
     },
@@ -183,8 +185,9 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
     `${apiRoot}/db`,
     { schema: { ...remove, response: { ...remove.response, ...lines } } },
     async ({ query }, reply) => {
-      await untilJoined(node)
-      const progress = await progressOf((report) => writer.deleteFamily(query.family, report))
+      const progress = await progressOf((report) =>
+        writer.deleteFamily(query.family, report, clientSignal(reply)),
+      )
       return reply.type(linesType).send(progress)
     },
   )

@@ -54,7 +54,7 @@ export function deviceStateRoutes(app: App, { node }: Sources): void {
         ttlMs: query.ttlMs,
       })
       // An earlier release can have kept the device as it was typed.
-      if (name !== params['*']) await node.unset('device_state', params['*'])
+      if (name !== params['*']) await node.cleanUp('device_state', params['*'])
       return reply.code(204).send(null)
     },
   )
@@ -69,11 +69,10 @@ export function deviceStateRoutes(app: App, { node }: Sources): void {
       },
     ),
     async ({ params }, reply) => {
-      const found = await Promise.all(
-        [...new Set([deviceName(params['*']), params['*']])].map((name) =>
-          node.unset('device_state', name),
-        ),
-      )
+      const found = [
+        await node.unset('device_state', deviceName(params['*'])),
+        await node.cleanUp('device_state', params['*']),
+      ]
       if (found.includes(true)) return reply.code(204).send(null)
       throw notFound(`this server does not report the device ${params['*']}`)
     },

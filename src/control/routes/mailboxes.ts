@@ -46,11 +46,10 @@ export function mailboxRoutes(app: App, { node }: Sources): void {
     does('unsetMailbox', 'Deletes the message counts of a mailbox on all servers', { params }),
     async ({ params }, reply) => {
       // Earlier releases kept a mailbox without a context as it was written.
-      const found = await Promise.all(
-        [...new Set([parseMailbox(params['*']), params['*']])].map((name) =>
-          node.unset('mwi', name),
-        ),
-      )
+      const found = [
+        await node.unset('mwi', parseMailbox(params['*'])),
+        await node.cleanUp('mwi', params['*']),
+      ]
       if (found.includes(true)) return reply.code(204).send(null)
       throw notFound(`no server reports the mailbox ${params['*']}`)
     },

@@ -7,7 +7,8 @@ import { sameNumberNote } from '../inspection/same-number.ts'
 import * as schemas from '../schemas.ts'
 import { listOf } from '../schemas.ts'
 import { isListed } from './channels.ts'
-import { about, notFound, pathEnd, untilJoined, type App, type Sources } from './route.ts'
+import { about, notFound, pathEnd, type App, type Sources } from './route.ts'
+import { clientSignal, untilJoined } from './waits.ts'
 
 /** A check waits this long for other members, or as long as a far one can be silent. */
 const checkMaxMs = 10_000
@@ -26,8 +27,8 @@ export function memberRoutes(app: App, { node }: Sources): void {
     { params: pathEnd('The name or entity ID of a server that is dead or has left') },
   )
 
-  app.delete('/members/*', forget, async ({ params: { '*': server } }) => {
-    await untilJoined(node)
+  app.delete('/members/*', forget, async ({ params: { '*': server } }, reply) => {
+    await untilJoined(node, clientSignal(reply))
     if (await node.forget(server)) return null
     throw notFound(`there is no server ${server}`)
   })
@@ -47,11 +48,7 @@ export function memberRoutes(app: App, { node }: Sources): void {
       schemas.RoundTrips,
       changes,
     ),
-    ({ query }, reply) => {
-      const gone = new AbortController()
-      reply.raw.once('close', () => gone.abort())
-      return node.roundTrips({ changes: query.changes, signal: gone.signal })
-    },
+    ({ query }, reply) => node.roundTrips({ changes: query.changes, signal: clientSignal(reply) }),
   )
 }
 

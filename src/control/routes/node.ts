@@ -21,6 +21,7 @@ export function nodeRoutes(app: App, { node, program, startedAt, stats, url }: S
       pid: process.pid,
       startedAt,
       joined: status === 'running' && node.hasJoined(),
+      waitingFor: node.readiness.waitingFor,
       missing: status === 'running' ? node.missingServers() : [],
       page: url() ?? null,
       problems: asterisk?.().problems ?? [],

@@ -6,7 +6,6 @@ import { Type, type TSchema } from 'typebox'
 import type { LogLevel } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { builtInChannel } from '../../model/built-in-channels.ts'
-import { LampfieldError } from '../../model/error.ts'
 import type { Hint } from '../../model/hint.ts'
 import type { History } from '../events/history.ts'
 import type { EventStreams } from '../events/streams.ts'
@@ -101,23 +100,4 @@ export const pathEnd = (what: string) =>
 export function keyOf(node: Node, channel: string, written: string): string {
   const isKnown = (key: string): boolean => node.get(channel, key) !== undefined
   return builtInChannel(channel)?.parseKey(written, isKnown) ?? written
-}
-
-/** A connection that is silent for a minute is closed, here and by most proxies. */
-const joinMaxMs = 50_000
-
-/**
- * A route that acts on all keys awaits this first. Before the node has joined it may have only some
- * of them, and a backup or a deletion would be incomplete without any error.
- */
-export async function untilJoined(node: Node): Promise<void> {
-  const signal = AbortSignal.timeout(joinMaxMs)
-  try {
-    await node.until(() => node.hasJoined(), { signal })
-  } catch (cause) {
-    if (!signal.aborted) throw cause
-    const message =
-      'the node still waits for a peer, or for the values of the other servers: try again in a minute'
-    throw new LampfieldError('not-running', message, { cause })
-  }
 }

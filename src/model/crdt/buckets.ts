@@ -33,14 +33,9 @@ export class Buckets {
   readonly groupSums: Uint32Array = new Uint32Array(fanOut)
   /** The number of the last change. */
   mark = 0
-  readonly #buckets = new Map<number, Bucket>()
-
   /** How many keys have a version. */
-  get keyCount(): number {
-    let count = 0
-    for (const { versions } of this.#buckets.values()) count += versions.size
-    return count
-  }
+  keyCount = 0
+  readonly #buckets = new Map<number, Bucket>()
 
   get(key: string): readonly Version[] {
     return this.#buckets.get(bucketOf(key))?.versions.get(key) ?? none
@@ -77,8 +72,10 @@ export class Buckets {
       bucketOf(key),
       sumOfVersions(this.get(key)) ^ sumOfVersions(versions),
     )
+    const countBefore = bucket.versions.size
     if (versions.length === 0) bucket.versions.delete(key)
     else bucket.versions.set(key, versions)
+    this.keyCount += bucket.versions.size - countBefore
   }
 
   addRange(range: Range): void {

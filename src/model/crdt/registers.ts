@@ -42,6 +42,10 @@ export class Registers {
     return this.#retired.lastOf(deleter) ?? Number.NEGATIVE_INFINITY
   }
 
+  get valueCount(): number {
+    return this.buckets.keyCount - this.#deletions.size
+  }
+
   get deletionCount(): number {
     return this.#deletions.size
   }

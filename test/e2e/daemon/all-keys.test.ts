@@ -1,8 +1,12 @@
 /** Commands that act on all keys must not act on only some of them. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test, type TestContext } from 'vitest'
+import { ControlClient } from '../../../src/control/client/client.ts'
 import { createNode } from '../../../src/index.ts'
+import { bundle } from '../../support/bundle.ts'
 import { cli, startNode } from '../../support/cli.ts'
 import { makeDirectory } from '../../support/machine.ts'
 
@@ -44,6 +48,47 @@ describe('a node that is still joining', () => {
     const run = await startDaemon(t)
     await run('db put desk 1 5001')
     expect(await run('db export')).toMatchObject({ code: 0, out: expect.stringContaining('5001') })
+  })
+})
+
+describe('a node whose peer is frozen', () => {
+  async function start(t: TestContext, data: string, ...flags: string[]) {
+    const daemon = await startNode(data, flags)
+    t.onTestFinished(() => void daemon.process.kill('SIGKILL'))
+    const client = new ControlClient(data)
+    return { ...daemon, client, address: (await client.node()).addresses[0]! }
+  }
+
+  test('says what a deletion waits for, and drops it after Ctrl-C', async (t) => {
+    const peer = await start(t, mkdtempSync(join(directory, 'peer-')))
+    peer.process.kill('SIGSTOP')
+    const data = mkdtempSync(join(directory, 'data-'))
+    const { client } = await start(t, data, '--peer', peer.address)
+
+    const words = [await bundle('src/cli/main.ts'), 'db', 'deltree', 'cidname', '--data-dir', data]
+    const deletion = spawn(process.execPath, words)
+    expect(String(await once(deletion.stderr, 'data'))).toContain('waits for a configured peer')
+    deletion.kill('SIGINT')
+    await once(deletion, 'exit')
+
+    await client.importValues([{ key: 'cidname/5551', value: 'Ann' }])
+    peer.process.kill('SIGCONT')
+    await expect.poll(client.check).toMatchObject({ agreed: true })
+    await client.deleteValues('desk')
+    expect(await client.values()).toHaveLength(1)
+  })
+
+  test('answers "db show" from its disk after a restart', async (t) => {
+    const peer = await start(t, mkdtempSync(join(directory, 'peer-')))
+    await peer.client.putValue('desk/104', '5001')
+    const data = mkdtempSync(join(directory, 'data-'))
+    const first = await start(t, data, '--peer', peer.address)
+    await expect.poll(first.client.check).toMatchObject({ agreed: true })
+    await first.stop()
+
+    peer.process.kill('SIGSTOP')
+    await start(t, data, '--peer', peer.address)
+    expect((await cli(['db', 'show', '--data-dir', data])).out).toMatch(/desk\/104 +5001/)
   })
 })
 

@@ -63,7 +63,7 @@ class History {
     this.#cluster = cluster
     this.#isVerbose = isVerbose
     this.#earlierRelease =
-      cluster.random() < 0.3 ? this.#pick(['0.4', '0.5', '0.6'] as const) : undefined
+      cluster.random() < 0.3 ? this.#pick(['0.4', '0.5', '0.6', '0.7'] as const) : undefined
     // A copy that release 0.4 has kept lacks its dot, so only the deletion itself defeats it.
     this.#deletionsMax = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
     const forgetsDeletions = this.#deletionsMax <= 2
@@ -150,8 +150,10 @@ class History {
 
   #delete(host: Host): void {
     const id = this.#pick(ids)
-    const victim = host.isRunning ? this.#oracle.shownBy(host, id) : undefined
-    if (victim === undefined) return
+    if (!host.isRunning) return
+    const victim = this.#oracle.shownBy(host, id)
+    // Earlier releases delete only what they show.
+    if (victim === undefined && host.release !== undefined) return
     void host.server.node.unset(...partsOf(id))
 
     // Only the disk tells the time of a deletion. Otherwise it is later than its victim, and may be

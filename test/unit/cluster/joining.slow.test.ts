@@ -1,7 +1,8 @@
 /** What a node shows while it joins, and when it is ready. */
-import { defineChannel } from 'lampfield'
+import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { cases, run } from '../../simulation/everyday/comparison.ts'
 import { cutOffSync } from '../../support/sync-faults.ts'
 
 const db = 'shared_db'
@@ -83,6 +84,35 @@ describe('invariant 19: a new server of a branch is ready only with all 10,000 v
       expect(await cluster.letRun(Promise.all(sizes))).toEqual([10_000, 10_000])
     },
   )
+})
+
+describe('invariant 19: servers that were killed during their first sync', () => {
+  test('still wait for the values of the cluster at their next start', async () => {
+    const cluster = await startOffice(4999)
+    cluster.hub.line(['server3', 'server4'], { roundTripMs: 250, kbitPerSecond: 128, nat: true })
+    const branch = await cluster.add(2, { channels, peers: ['server1'] })
+    await cluster.waitFor(() => branch.every(({ node }) => node.snapshot(db).size > 500), 60_000)
+
+    for (const server of branch) server.kill()
+    for (const server of branch) await server.start()
+    await cluster.waitFor(() => branch[0]!.node.hasJoined(), 120_000)
+    expect(branch[0]!.node.snapshot(db).size).toBe(5000)
+  })
+})
+
+describe('all servers start at once', () => {
+  test.for([
+    ['start-new lan idle peer-frozen', 6000],
+    ['restart-all lan idle peer-frozen', 500],
+    ['restart-all mesh-80ms idle complete', 4500],
+    ['start-new mesh-300ms busy complete', 25_000],
+  ] as const)('in the case "%s" they are ready within %i ms', async ([name, limitMs]) => {
+    const { readyMs } = await run(
+      cases.find((each) => each.name === name)!,
+      createNode,
+    )
+    expect(readyMs).toBeLessThan(limitMs)
+  })
 })
 
 describe('a seed that never responds', () => {

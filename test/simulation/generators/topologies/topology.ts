@@ -126,8 +126,8 @@ export class Topology {
     const history = this.#history
     const hasPairs = this.hosts.some(({ partner }) => partner !== undefined)
     const releases: Release[] = hasPairs
-      ? ['0.4', '0.5', '0.6']
-      : ['0.2', '0.3', '0.4', '0.5', '0.6']
+      ? ['0.4', '0.5', '0.6', '0.7']
+      : ['0.2', '0.3', '0.4', '0.5', '0.6', '0.7']
 
     for (const host of this.leaves) {
       if (host.partner !== undefined || !history.chance(0.3)) continue

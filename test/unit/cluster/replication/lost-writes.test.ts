@@ -1,0 +1,198 @@
+/** Writes that were acknowledged take effect on all servers. */
+import type { NodeOptions } from 'lampfield'
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { silentLog } from '../../../../src/cluster/environment.ts'
+import { allAlive } from '../../../support/virtual-wait.ts'
+
+const db = 'shared_db'
+const channels = [db, 'device_state', 'mwi']
+const numbers = (length: number): number[] => Array.from({ length }, (_, number) => number)
+const sizeOn = ({ node }: VirtualServer): number => node.snapshot(db).size
+
+/** server1 is the head office, and server2 a branch. */
+async function startSites(options: NodeOptions = {}) {
+  const cluster = new VirtualCluster({ seed: 1 })
+  cluster.hub.line(['server2'], { roundTripMs: 80, kbitPerSecond: 2000, nat: true })
+  const [office] = await cluster.add(1, { channels, ...options })
+  const [branch] = await cluster.add(1, { channels, peers: ['server1'], ...options })
+  await allAlive(cluster)
+  await cluster.pass(5000)
+  return { cluster, office: office!, branch: branch! }
+}
+
+/** A node without a data directory. */
+async function startJob(cluster: VirtualCluster, options: NodeOptions = {}) {
+  const warnings: string[] = []
+  const log = { ...silentLog, warn: (line: string) => void warnings.push(line) }
+  const [job] = await cluster.add(1, {
+    channels,
+    storage: undefined,
+    entityId: undefined,
+    log,
+    ...options,
+  })
+  return { job: job!, warnings }
+}
+
+async function write({ node }: VirtualServer, count: number, signal?: AbortSignal): Promise<void> {
+  for (const number of numbers(count))
+    await node.set(db, `cidname/${number}`, 'Ann Example', { signal })
+}
+
+async function stopMs(server: VirtualServer): Promise<number> {
+  const beganAt = server.cluster.clock.now()
+  await server.stop()
+  return server.cluster.clock.now() - beganAt
+}
+
+describe('invariant 8: a clean stop with default options', () => {
+  test.for(['behind a relay', 'directly connected'])(
+    'delivers 1,000 values with a branch that is %s',
+    async (kind) => {
+      const { cluster, office, branch } = await startSites()
+      if (kind === 'behind a relay') cluster.hub.firewall('server2', 'server3')
+      const { job, warnings } = await startJob(cluster)
+      await cluster.letRun(job.node.settled())
+      await cluster.pass(3000)
+
+      await write(job, 1000)
+      await job.stop()
+      await cluster.pass(6000)
+      expect([sizeOn(office), sizeOn(branch), warnings]).toEqual([1000, 1000, []])
+    },
+  )
+
+  test('delivers the values of a job that has not met any server yet', async () => {
+    const { cluster, office } = await startSites()
+    cluster.hub.line(['server3'])
+    const { job } = await startJob(cluster, { peers: ['server1'] })
+
+    await write(job, 10)
+    await job.stop()
+    expect(sizeOn(office)).toBe(10)
+  })
+
+  test('withdraws 1,000 values that were set with a signal', async () => {
+    const { cluster, office, branch } = await startSites()
+    const { job } = await startJob(cluster)
+    await write(job, 1000, new AbortController().signal)
+    await cluster.waitFor(() => sizeOn(branch) === 1000)
+
+    await job.stop()
+    await cluster.pass(6000)
+    expect([sizeOn(office), sizeOn(branch)]).toEqual([0, 0])
+  })
+
+  test('warns with the number of writes that it cannot hand over', async () => {
+    const { cluster } = await startSites()
+    const line = cluster.hub.line(['server3'])
+    const { job, warnings } = await startJob(cluster, { peers: ['server1'] })
+    await write(job, 100)
+    await cluster.letRun(job.node.settled())
+
+    line.isOut = true
+    await write(job, 7)
+    await job.stop()
+    expect(warnings).toEqual([expect.stringMatching(/stops with 7 writes .* may be lost/)])
+  })
+
+  test('does not wait for a frozen server if another one has the values', async () => {
+    const { cluster } = await startSites()
+    const { job } = await startJob(cluster)
+    await cluster.pass(5000)
+
+    cluster.hub.pause('server2')
+    await write(job, 1000)
+    expect(await stopMs(job)).toBeLessThan(200)
+  })
+
+  test('takes no time if its lasting writes are confirmed', async () => {
+    const { cluster, branch } = await startSites()
+    await write(branch, 1000)
+    await cluster.pass(10_000)
+
+    await branch.node.set('device_state', 'PJSIP/100', 'INUSE')
+    expect(await stopMs(branch)).toBeLessThan(3)
+  })
+
+  test('takes no time and does not warn on the only node', async () => {
+    const { job, warnings } = await startJob(new VirtualCluster({ seed: 1 }))
+    await write(job, 10)
+    expect(await stopMs(job)).toBeLessThan(3)
+    expect(warnings).toEqual([])
+  })
+})
+
+describe('a node that shows no value of a key', () => {
+  test.for([
+    ['unset', undefined],
+    ['cleanUp', '5001'],
+  ] as const)(
+    'calls %s after a write behind a partition, which leaves %s',
+    async ([call, value]) => {
+      const { cluster, office, branch } = await startSites()
+      cluster.hub.partition(['server1'])
+      await office.node.set(db, 'desk/104', '5001')
+      await cluster.pass(1000)
+      expect(await branch.node[call](db, 'desk/104')).toBe(false)
+
+      cluster.hub.heal()
+      await cluster.pass(10_000)
+      expect([office, branch].map(({ node }) => node.get(db, 'desk/104'))).toEqual([value, value])
+    },
+  )
+
+  test('writes no tombstone for an invalid key', async () => {
+    const { office } = await startSites()
+    expect(await office.node.unset(db, 'no-family')).toBe(false)
+    expect(office.node.channels().filter(({ deletions }) => deletions !== undefined)).toEqual([])
+  })
+})
+
+describe('a time in nanoseconds', () => {
+  test('is refused, because no later write could replace the value', async () => {
+    const { cluster, office } = await startSites()
+    const time = cluster.clock.wallMs() * 1e6
+    await expect(office.node.set(db, 'desk/104', '5001', { time })).rejects.toMatchObject({
+      code: 'invalid-argument',
+    })
+  })
+})
+
+describe('entries_max', () => {
+  test('counts the lasting values of nodes that have left', async () => {
+    const { cluster, office } = await startSites({ entriesMax: 100 })
+    for (const turn of numbers(4)) {
+      const { job } = await startJob(cluster, { entriesMax: 100 })
+      await cluster.letRun(job.node.settled())
+      await Promise.allSettled(
+        numbers(80).map((number) => job.node.set(db, `${turn}/${number}`, 'x')),
+      )
+      await job.stop()
+      await cluster.pass(1000)
+    }
+
+    expect(sizeOn(office)).toBe(100)
+    expect(office.node.members()[0]!.alarmDetails).toMatchObject([{ kind: 'entry-limit' }])
+  })
+
+  test('opens a store above the limit whole, and keeps its lamps working', async () => {
+    const { cluster, office, branch } = await startSites()
+    const { job } = await startJob(cluster)
+    await write(job, 320)
+    await cluster.pass(3000)
+    await job.stop()
+    await office.stop()
+    Object.assign(office.options, { entriesMax: 100 })
+    await office.start()
+
+    const { node } = office
+    expect(sizeOn(office)).toBe(320)
+    await expect(node.set(db, 'cidname/new', 'x')).rejects.toMatchObject({ code: 'limit-reached' })
+    await node.set(db, 'cidname/1', 'Bob')
+    await node.set('mwi', '100@default', { newMessages: 1, oldMessages: 0 })
+    await node.set('device_state', 'PJSIP/100', 'INUSE')
+    await cluster.waitFor(() => branch.node.get('device_state', 'PJSIP/100') === 'INUSE')
+  })
+})
