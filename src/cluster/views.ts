@@ -130,7 +130,7 @@ export interface CheckedMember {
 export interface CheckReport {
   /**
    * True when this node has joined, all members agree and there is no alarm. Members that have
-   * left, or are reached only through relays, are not compared.
+   * left, are restarting, or are reached only through relays, are not compared.
    */
   readonly agreed: boolean
   readonly members: readonly CheckedMember[]

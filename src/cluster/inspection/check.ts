@@ -1,20 +1,20 @@
 /** Compares this node with every other server. */
 import type { EntityId } from '../../model/entity-id.ts'
 import { pause } from '../environment.ts'
-import type { SyncResponse } from '../feed/messages.ts'
 import { isStandby, placeOf, type DescribedMember, type Member } from '../membership/member.ts'
 import { limits } from '../network/limits.ts'
 import type { CheckedMember, CheckReport } from '../views.ts'
 import { alarmsOf } from './alarms.ts'
-import { isOfShownState, describeFinding, type Finding } from './findings.ts'
+import { isHarmless, isOfShownState, describeFinding, type Finding } from './findings.ts'
 import type { Inspected } from './inspected.ts'
+import { ReplicaComparison } from './replica-comparison.ts'
 import { StateComparison } from './state-comparison.ts'
 
 /**
  * Two nodes differ while a change is on its way, and a connection can just be replaced. So a check
- * looks again before it reports either.
+ * looks again before it reports either. Missing updates get `lateMs` to arrive.
  */
-const looks = { count: 4, pauseMs: 250 }
+const looks = { count: 4, pauseMs: 250, lateMs: 3000 }
 
 /** A check waits for a node that has just started, and looks so often whether it has joined. */
 const joinPauseMs = 50
@@ -69,7 +69,7 @@ export async function check(node: Inspected, signal: AbortSignal | undefined): P
 
   const messages = [...new Set(alarms.map(({ sentence }) => sentence))]
   const report = {
-    agreed: isQuiet && findings.every(({ kind }) => kind === 'relayed'),
+    agreed: isQuiet && findings.every(isHarmless),
     members: checked.map((each) => ({ ...each, findings: each.findings.map(describeFinding) })),
     alarms: hasJoined ? messages : [...messages, notJoined],
   }
@@ -109,54 +109,46 @@ async function lookRepeatedly(
   states: StateComparison,
   signal?: AbortSignal,
 ): Promise<Outcome> {
-  // In a busy cluster the feeds are equal only at some moments. One such moment is enough.
-  let haveFeedsAgreed = false
+  const { clock } = node.settings
+  const replicas = new ReplicaComparison(node)
+  const lateAt = clock.now() + looks.lateMs
 
   for (let look = 1; ; look += 1) {
-    if (member.status === 'dead') return unreachable({ kind: 'gone' })
-    if (isRelayed(member)) return unreachable({ kind: 'relayed' })
+    const absence = absenceOf(member)
+    if (absence !== undefined) return unreachable(absence)
 
-    const isLast = look === looks.count
-    const inquiry = states.inquiry({ isLast })
+    const hasLookedEnough = look >= looks.count
+    const inquiry = states.inquiry({ withValues: look >= looks.count - 1 })
     const result = await node.client.sync(member.peer, 'check', inquiry)
 
     if (result.kind === 'completed') {
-      const ofStates = states.take(inquiry, result.header.shown ?? [])
-      const ofFeeds = differences(node, result.header)
-      haveFeedsAgreed ||= ofFeeds.length === 0
+      const lacking = replicas.take(result.header)
+      const findings = [...lacking, ...states.take(inquiry, result.header.shown ?? [])]
 
-      const findings = haveFeedsAgreed ? ofStates : [...ofFeeds, ...ofStates]
-      const isDecided = isLast || (haveFeedsAgreed && !states.differs)
+      const areEqual = lacking.length === 0 && !replicas.differs && !states.differs
+      // The sync itself would have brought an unknown server.
+      const isLate = lacking.length > 0 && lacking.every(({ kind }) => kind !== 'unknown-servers')
+      const canArrive = isLate && clock.now() < lateAt && signal?.aborted !== true
+      const needsProof = findings.length === 0 && states.hasSuspects && look === looks.count
+      const isDecided = areEqual || (hasLookedEnough && !canArrive && !needsProof)
       if (isDecided) return { verdict: findings.length === 0 ? 'agrees' : 'differs', findings }
-    } else if (member.isConnected || isLast) {
-      return unreachable({ kind: 'no-answer', error: result.reason })
     }
-    await pause(node.settings.clock, looks.pauseMs, signal)
+
+    // After a failure, the pause lets a goodbye arrive.
+    const isFinal = member.isConnected || hasLookedEnough
+    await pause(clock, looks.pauseMs, signal)
+    if (result.kind === 'failed' && isFinal) {
+      return unreachable(absenceOf(member) ?? { kind: 'no-answer', error: result.reason })
+    }
   }
 }
 
-/** Compares the feeds and the lasting values of this node with those in a response. */
-function differences({ memberlist }: Inspected, { feeds, groups = [] }: SyncResponse): Finding[] {
-  const servers = memberlist.servers()
-  const theirs = new Map(feeds.map((feed) => [feed.peer, feed]))
-
-  const findings = servers.flatMap(({ feed, description: { name: server } }): Finding | [] => {
-    const { length = 0, isActive = false } = theirs.get(feed.peer) ?? {}
-    if (feed.isActive !== isActive) {
-      return { kind: isActive ? 'inactive-here' : 'inactive-there', server }
-    }
-    if (!isActive || length === feed.length) return []
-
-    const updates = Math.abs(feed.length - length)
-    return { kind: length < feed.length ? 'behind-there' : 'behind-here', server, updates }
-  })
-
-  const known = new Set(servers.map(({ peer }) => peer))
-  const unknown = feeds.filter(({ peer, isActive }) => isActive && !known.has(peer))
-  if (unknown.length > 0) findings.push({ kind: 'unknown-servers', count: unknown.length })
-
-  for (const { channel } of groups) findings.push({ kind: 'lasting-values', channel })
-  return findings
+/** Why a member cannot be asked. */
+function absenceOf(member: Member): Finding | undefined {
+  if (member.status === 'dead') return { kind: 'gone' }
+  if (member.status === 'left') return { kind: 'left' }
+  if (member.health.verdict.reason === 'restarts') return { kind: 'restarts' }
+  return isRelayed(member) ? { kind: 'relayed' } : undefined
 }
 
 const unreachable = (finding: Finding): Outcome => ({ verdict: 'unreachable', findings: [finding] })

@@ -3,7 +3,10 @@
 export type Finding =
   /** The server is dead, or missing since this node's start. */
   | { readonly kind: 'gone' }
-  /** This is no fault: a site may reach only its head office. */
+  /** The server has said goodbye during the check. */
+  | { readonly kind: 'left' }
+  | { readonly kind: 'restarts' }
+  /** A site may reach only its head office. */
   | { readonly kind: 'relayed' }
   | { readonly kind: 'only-found' }
   | { readonly kind: 'no-answer'; readonly error: string }
@@ -25,6 +28,10 @@ export type Finding =
   /** The checksums of these keys differ, and their values are too long to be sent whole. */
   | { readonly kind: 'shows-other'; readonly channel: string; readonly keys: readonly string[] }
 
+/** The server cannot be compared, and that is no fault. */
+export const isHarmless = ({ kind }: Finding): boolean =>
+  kind === 'relayed' || kind === 'restarts' || kind === 'left'
+
 /** Validators and reducers can make two nodes show different states for the same entries. */
 export const isOfShownState = ({ kind }: Finding): boolean =>
   kind === 'shows' || kind === 'shows-other'
@@ -34,6 +41,10 @@ export function describeFinding(finding: Finding): string {
   switch (finding.kind) {
     case 'gone':
       return 'it has crashed or is behind a network partition. If it was decommissioned, run "lampfield forget" with its name'
+    case 'left':
+      return 'it has just left the cluster'
+    case 'restarts':
+      return 'it is restarting as planned, and its states stay meanwhile'
     case 'relayed':
       return 'it is alive, and its states arrive through other servers: run the check there to compare it'
     case 'only-found':

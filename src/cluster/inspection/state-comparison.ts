@@ -11,17 +11,20 @@ import {
   type Inquiry,
   type Shown,
 } from '../replication/sync/state-inquiry.ts'
+import { Differences } from './differences.ts'
 import type { Finding } from './findings.ts'
 
-/** A check reports so many keys of a channel. */
+/** The maximum number of keys reported per channel. */
 const keysMax = 5
 
 export class StateComparison {
   readonly #states: ReadonlyMap<string, ClusterState>
   /** The keys of each channel that have changed here during the comparison. */
   readonly #changed: ReadonlyMap<string, ReadonlySet<string>>
-  /** For each channel, the XOR of both checksums in the slots where it has stayed the same. */
-  readonly #differences = new Map<string, ReadonlyMap<number, number>>()
+  /** The slots of each channel. */
+  readonly #slots = new Map<string, Differences>()
+  /** The differing keys of the last look, as JSON. */
+  #lastFindings: ReadonlySet<string> = new Set()
 
   /** Abort the signal when the comparison is over. */
   constructor(states: ReadonlyMap<string, ClusterState>, signal: AbortSignal) {
@@ -31,47 +34,47 @@ export class StateComparison {
     )
   }
 
-  /** Whether some slot has differed in the same way in all looks so far. */
+  /** Whether some slot has differed in all looks so far. */
   get differs(): boolean {
-    return [...this.#differences.values()].some((slots) => slots.size > 0)
+    return [...this.#slots.values()].some(({ open }) => open.length > 0)
   }
 
-  /** The inquiry for the next look. The last one asks for values. */
-  inquiry({ isLast }: { readonly isLast: boolean }): Inquiry {
+  /** Whether some key at rest differed in the last look. */
+  get hasSuspects(): boolean {
+    return this.#lastFindings.size > 0
+  }
+
+  /** The inquiry for the next look. To list values, both nodes must read all their keys. */
+  inquiry({ withValues }: { readonly withValues: boolean }): Inquiry {
     return [...this.#states.keys()].map((channel) => {
-      const slots = isLast ? [...(this.#differences.get(channel)?.keys() ?? [])] : []
+      const slots = withValues ? (this.#slots.get(channel)?.open ?? []) : []
       return { channel, slots: slots.slice(0, slotsMax) }
     })
   }
 
-  /** Takes the answer to an inquiry. Returns the keys of its slots that differ and are at rest. */
+  /** Takes the answer to an inquiry. Returns the keys that differ as they did in the last look. */
   take(inquiry: Inquiry, theirs: Shown): Finding[] {
-    return answerInquiry(this.#states, inquiry).flatMap((ours) => {
+    const findings = answerInquiry(this.#states, inquiry).flatMap((ours) => {
       const other = theirs.find(({ channel }) => channel === ours.channel)
       if (other === undefined) return []
 
-      this.#narrow(
-        ours.channel,
-        ours.sums.map((sum, slot) => sum ^ (other.sums[slot] ?? 0)),
-      )
-      const findings = this.#differingKeys(ours, other).slice(0, keysMax)
-      return findings.length > 0 ? findings : this.#differingLongValues(ours)
-    })
-  }
+      const slots = this.#slots.get(ours.channel) ?? new Differences()
+      this.#slots.set(ours.channel, slots)
+      slots.take(ours.sums, other.sums)
 
-  #narrow(channel: string, differences: readonly number[]): void {
-    const before = this.#differences.get(channel)
-    const lasting = [...differences.entries()].filter(
-      ([slot, difference]) =>
-        difference !== 0 && (before === undefined || before.get(slot) === difference),
-    )
-    this.#differences.set(channel, new Map(lasting))
+      const ofKeys = this.#differingKeys(ours, other).slice(0, keysMax)
+      return ofKeys.length > 0 ? ofKeys : this.#differingLongValues(ours)
+    })
+
+    const confirmed = findings.filter((finding) => this.#lastFindings.has(JSON.stringify(finding)))
+    this.#lastFindings = new Set(findings.map((finding) => JSON.stringify(finding)))
+    return confirmed
   }
 
   /** An inquiry cuts long values, so only the checksum of their slot shows a difference at the end. */
   #differingLongValues({ channel, values }: Shown[number]): Finding[] {
     const isSuspect = (key: string): boolean =>
-      this.#differences.get(channel)?.has(slotOf(key)) === true &&
+      this.#slots.get(channel)?.isSteady(slotOf(key)) === true &&
       !this.#changed.get(channel)?.has(key)
     const cut = values.filter(({ key, text }) => text.length === textMaxLength && isSuspect(key))
 

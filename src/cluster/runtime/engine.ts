@@ -179,6 +179,11 @@ export class Engine {
     return this.#input(() => this.parts.drain.wait())
   }
 
+  /** Publishes the waiting changes at once. */
+  commit(): void {
+    this.#input(() => this.parts.gossip.commitAll())
+  }
+
   /** Publishes the description of this node, if it has changed. */
   describe(): void {
     this.#input(() => this.#description.publish(this.#run))

@@ -33,6 +33,8 @@ export class Buckets {
   readonly groupSums: Uint32Array = new Uint32Array(fanOut)
   /** The number of the last change. */
   mark = 0
+  /** The number of the last change in each group. */
+  readonly groupMarks: Float64Array = new Float64Array(fanOut)
   /** How many keys have a version. */
   keyCount = 0
   readonly #buckets = new Map<number, Bucket>()
@@ -103,7 +105,9 @@ export class Buckets {
     this.mark += 1
     bucket.mark = this.mark
     bucket.sum = (bucket.sum ^ difference) >>> 0
-    this.groupSums[Math.floor(number / fanOut)]! ^= difference
+    const group = Math.floor(number / fanOut)
+    this.groupMarks[group] = this.mark
+    this.groupSums[group]! ^= difference
     this.sum = (this.sum ^ difference) >>> 0
     return bucket
   }

@@ -90,9 +90,7 @@ describe('the convergence of real nodes', () => {
     }
     expect(seen).toEqual(states)
     expect(nodes[0]!.stats()['questions']! - questions).toBeLessThan(states.length / 2)
-
-    // On a busy machine the nodes still publish updates, because their round trips change.
-    for (const node of nodes) await expect.poll(() => node.check()).toMatchObject({ agreed: true })
+    for (const node of nodes) expect(await node.check()).toMatchObject({ agreed: true })
   })
 
   test('a node whose event loop is blocked for 0.8 s of every 2 drops a leader that has lost power', async (t) => {
