@@ -5,14 +5,14 @@
 import { every, systemClock, type Cancel, type Clock, type Log } from '../cluster/environment.ts'
 import { wanTimeoutRangeMs } from '../cluster/membership/liveness/timeouts.ts'
 import type { Node } from '../cluster/node.ts'
+import { sentencesOf, type Symptom } from '../model/condition.ts'
 import type { EntityId } from '../model/entity-id.ts'
 import { matcher } from '../model/name.ts'
 import { AstDb } from './astdb/astdb.ts'
 import { DialplanClient } from './astdb/dialplan-client.ts'
 import { Connection } from './link/connection.ts'
 import type { Link, LinkState } from './link/link.ts'
-import { hasActivePartner } from './link/watchdog.ts'
-import { Problems, type ProblemEvent } from './problems.ts'
+import { hasActivePartner, Problems } from './problems.ts'
 import { Ledger } from './reconciler/ledger.ts'
 import type { Reconciler } from './reconciler/reconciler.ts'
 import { addressText, type AsteriskSettings } from './settings.ts'
@@ -36,8 +36,6 @@ export interface BridgeOptions {
   readonly latestDevices?: readonly string[]
   /** The user chose the entity ID of the node. Default: the node adopts that of its Asterisk. */
   readonly entityFixed?: boolean
-  /** Called when a problem of `status()` begins or ends. */
-  readonly onProblem?: (event: ProblemEvent) => void
   readonly clock?: Clock
   readonly udp?: Udp
   readonly files?: Files
@@ -87,25 +85,24 @@ export class Bridge {
   readonly #astDb: AstDb
   readonly #devices: Devices
   readonly #mailboxes: Mailboxes
+  /** The conditions when the stop began. In a shutdown, Asterisk stops at the same time. */
+  #lastSymptoms: readonly Symptom[] | undefined
   #cancelDiskRetries: Cancel | undefined
   #cancelJoinWait: Cancel | undefined
 
   constructor(options: BridgeOptions) {
-    const { node, settings, log, onProblem, latestDevices = [], entityFixed = false } = options
+    const { node, settings, log, latestDevices = [], entityFixed = false } = options
     const { clock = systemClock, udp = systemUdp, files = systemFiles } = options
     this.#options = options
     this.#clock = clock
 
-    const problems = new Problems({
-      log,
-      onProblem,
-      hasActivePartner: () => hasActivePartner(node),
-    })
+    const problems = new Problems(node)
     const store = new Store({ path: options.journalFile, files, problems, clock, log })
     const isLatest = matcher(...latestDevices)
     const shared = { node, settings, isLatest, store, problems, clock, log }
     this.#problems = problems
     this.#store = store
+    node.monitorPlugins.rules.add(() => this.#symptoms())
 
     this.#connection = new Connection({ ...shared, udp, isEntityFixed: entityFixed })
     const { socket, identity, links } = this.#connection
@@ -163,6 +160,7 @@ export class Bridge {
    * with `returns`, it leaves everything as it is: the next start withdraws what is stale.
    */
   async stop({ returns = false, withdrawMs = 10_000 }: StopOptions = {}): Promise<void> {
+    this.#lastSymptoms = this.#symptoms()
     if (!returns) await this.#devices.withdrawAll(withdrawMs)
 
     this.#cancelDiskRetries?.()
@@ -189,20 +187,42 @@ export class Bridge {
       devices: isConnected ? this.#devices.count : 0,
       devicesTold: this.#store.sentStates.size,
       waiting: this.#sumOverLinks(({ publisher }) => publisher.pendingCount),
-      problems: this.#problems.messages,
+      problems: sentencesOf(this.#problems.symptoms()),
     }
+  }
+
+  /** What the other servers learn of this Asterisk. With `booting`, its silence is no alarm yet. */
+  facts(): Readonly<Record<string, string>> {
+    if (this.#connection.isConnected) return { asterisk: 'connected' }
+
+    const isDown = this.#options.node.monitor
+      .conditions()
+      .some(({ kind, severity }) => kind === 'asterisk' && severity === 'alarm')
+    return isDown ? { asterisk: 'silent' } : { asterisk: 'silent', booting: 'true' }
   }
 
   /** Numbers for metrics, by name. */
   counts(): Readonly<Record<string, number>> {
     const { dropped } = this.#connection.socket
     return {
-      asterisk_problems: this.#problems.messages.length,
+      asterisk_problems: this.#problems.symptoms().length,
       asterisk_received: this.#sumOverLinks(({ reportCount }) => reportCount),
       asterisk_published: this.#sumOverLinks(({ publisher }) => publisher.deliveredCount),
       asterisk_malformed: dropped.malformed,
       asterisk_refused: dropped.foreign,
     }
+  }
+
+  #symptoms(): readonly Symptom[] {
+    if (this.#lastSymptoms !== undefined) return this.#lastSymptoms
+
+    const symptoms = this.#problems.symptoms()
+    const isAwaited = !this.#connection.isConnected && !this.#problems.has('no-response')
+    if (!isAwaited || hasActivePartner(this.#options.node)) return symptoms
+    return [
+      ...symptoms,
+      { kind: 'asterisk', severity: 'pending', message: 'Asterisk has not responded yet.' },
+    ]
   }
 
   get #reconcilers(): readonly Reconciler[] {

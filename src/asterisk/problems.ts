@@ -1,5 +1,7 @@
-/** What is wrong between a node and its Asterisk, as messages with a remedy. */
-import type { Log } from '../cluster/environment.ts'
+/** The rules for the conditions of Asterisk, here and on other servers. The node reports them. */
+import type { Node } from '../cluster/node.ts'
+import type { MemberView } from '../cluster/views.ts'
+import type { Condition, Symptom } from '../model/condition.ts'
 
 export type ProblemKind =
   | 'no-response'
@@ -12,94 +14,77 @@ export type ProblemKind =
   | 'astdb-mismatch'
   | 'insecure-feature'
 
-/** Ends a message whose cause the node cannot see. */
+export type Problem = Pick<Condition, 'message' | 'remedy'> & Pick<Symptom, 'severity'>
+
+/** The remedies for problems whose cause the node cannot see. */
 export const setupAdvice = 'To check its configuration, run "lampfield asterisk setup".'
+export const startAdvice =
+  'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
 
-/** A message as the setup itself prints it. */
-export const withoutSetupAdvice = (message: string): string =>
-  message.replace(` ${setupAdvice}`, '')
+/** A message as the setup prints it, which has just talked to Asterisk. */
+export const withoutAdvice = (sentence: string): string =>
+  sentence.replace(` ${setupAdvice}`, '').replace(` ${startAdvice}`, '')
 
-export interface ProblemEvent {
-  readonly phase: 'begun' | 'over'
-  readonly sentence: string
-}
-
-export interface ProblemsOptions {
-  readonly log: Log
-  /** While Asterisk runs on the other server of a pair, `no-response` is not reported. */
-  readonly hasActivePartner: () => boolean
-  readonly onProblem?: ((event: ProblemEvent) => void) | undefined
-}
-
-/** Has the current problems, and logs each when it is raised and when it is cleared. */
+/** What is wrong between a node and its Asterisk. */
 export class Problems {
-  readonly #options: ProblemsOptions
-  readonly #current = new Map<ProblemKind, string>()
-  /** The messages that were logged as warnings, and are not resolved yet. */
-  readonly #logged = new Set<string>()
-  /** The problems that `onProblem` knows, each with its first message. */
-  readonly #announced = new Map<ProblemKind, string>()
+  readonly #current = new Map<ProblemKind, Problem>()
 
-  constructor(options: ProblemsOptions) {
-    this.#options = options
-  }
+  constructor(private readonly node: Node) {}
 
   /** Each message is listed once, because both links usually have the same problem. */
-  get messages(): string[] {
-    const reported = [...this.#current].filter(
-      ([kind]) => kind !== 'no-response' || !this.#options.hasActivePartner(),
-    )
-    return [...new Set(reported.map(([, message]) => message))]
+  symptoms(): Symptom[] {
+    const byMessage = new Map<string, Symptom>()
+    for (const [subject, problem] of this.#current) {
+      if (byMessage.has(problem.message)) continue
+      if (subject === 'no-response' && hasActivePartner(this.node)) continue
+      byMessage.set(problem.message, { kind: 'asterisk', subject, ...problem })
+    }
+    return [...byMessage.values()]
   }
 
   has(kind: ProblemKind): boolean {
     return this.#current.has(kind)
   }
 
-  raise(kind: ProblemKind, message: string): void {
-    const before = this.#current.get(kind)
-    if (message === before) return
-
-    this.#current.set(kind, message)
-    if (before !== undefined) this.#logResolved(before)
-    this.#logRaised(message)
-    this.#announce(kind)
+  raise(kind: ProblemKind, problem: Problem): void {
+    if (!this.#current.has(kind)) this.#notify()
+    this.#current.set(kind, problem)
   }
 
   clear(kind: ProblemKind): void {
-    const before = this.#current.get(kind)
-    if (before === undefined) return
-
-    this.#current.delete(kind)
-    this.#logResolved(before)
-    this.#announce(kind)
+    if (this.#current.delete(kind)) this.#notify()
   }
 
-  #logRaised(message: string): void {
-    if (this.#logged.has(message) || !this.messages.includes(message)) return
-    this.#logged.add(message)
-    this.#options.log.warn(`asterisk: ${message}`)
-  }
-
-  #logResolved(message: string): void {
-    if (!this.#logged.has(message) || this.messages.includes(message)) return
-    this.#logged.delete(message)
-    this.#options.log.info(`asterisk: Resolved: ${message}`)
-  }
-
-  /** `onProblem` gets one beginning and one end, even if the message changes in between. */
-  #announce(kind: ProblemKind): void {
-    const { onProblem } = this.#options
-    const message = this.#current.get(kind)
-    const announced = this.#announced.get(kind)
-    const isReported = message !== undefined && this.#logged.has(message)
-
-    if (isReported && announced === undefined) {
-      this.#announced.set(kind, message)
-      onProblem?.({ phase: 'begun', sentence: message })
-    } else if (!isReported && announced !== undefined) {
-      this.#announced.delete(kind)
-      onProblem?.({ phase: 'over', sentence: announced })
-    }
+  #notify(): void {
+    if (this.node.status === 'running') this.node.monitor.updateSoon()
   }
 }
+
+/** The other servers on which Asterisk is stopped, and for which no partner has taken over. */
+export function* remoteProblems(node: Node): Generator<Symptom> {
+  const others = node.members().filter((member) => isLive(member) && member.entity !== node.entity)
+  for (const { name, entity, facts } of others.filter(isSilent)) {
+    if (others.some((other) => other.entity === entity && !isSilent(other))) continue
+
+    const about = {
+      kind: 'remote-asterisk',
+      subject: `${name} ${entity}`,
+      entity,
+      server: name,
+    } as const
+    if (facts['booting'] === undefined)
+      yield { ...about, message: `Asterisk on ${name} does not respond.` }
+    else yield { ...about, severity: 'note', message: `Asterisk on ${name} has not started yet.` }
+  }
+}
+
+/** Whether Asterisk runs on the other server of a standby pair, also while its node restarts. */
+export function hasActivePartner(node: Node): boolean {
+  const isActivePartner = (member: MemberView): boolean =>
+    member.entity === node.entity && isLive(member) && !isSilent(member)
+  return node.status === 'running' && node.members().some(isActivePartner)
+}
+
+const isLive = ({ status }: MemberView): boolean => status === 'alive' || status === 'suspect'
+
+const isSilent = ({ facts }: MemberView): boolean => facts['asterisk'] === 'silent'

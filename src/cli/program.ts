@@ -29,7 +29,7 @@ import { writePackageFiles } from './commands/package-files.ts'
 import { statusCommand } from './commands/status.ts'
 import { valueCommands } from './commands/values.ts'
 import { faultsError, readConfiguration, rows } from './configuration/configuration.ts'
-import { delayRestart } from './daemon/systemd.ts'
+import { delayRestart, isJournal, withPriority } from './daemon/systemd.ts'
 import type { Terminal } from './terminal.ts'
 
 /** `package.json` is two directories above `src/cli` and `dist/cli`. */
@@ -205,7 +205,8 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
     if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
 
     const message = (isBug(error) ? (error as Error).stack : undefined) ?? messageOf(error)
-    terminal.stderr.write(message.replaceAll(/^/gm, 'lampfield: ') + '\n')
+    const lines = `${message.replaceAll(/^/gm, 'lampfield: ')}\n`
+    terminal.stderr.write(isJournal(2, terminal.env) ? withPriority('error', lines) : lines)
     if (
       error instanceof LampfieldError &&
       (error.code === 'invalid-argument' || error.code === 'file-invalid')

@@ -111,10 +111,6 @@ export function timeText(time: string | number): string {
 export const counted = (count: number, noun: string): string =>
   `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
 
-/** A string as one word of a shell command, quoted only if it must be. */
-export const shellWord = (text: string): string =>
-  /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`
-
 /** Prints a warning. The command goes on, and its standard output and exit code stay the same. */
 export function warn({ stderr }: Terminal, message: string): void {
   stderr.write(`lampfield: warning: ${message}\n`)

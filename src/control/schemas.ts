@@ -1,6 +1,12 @@
 /** The shapes of HTTP requests and responses. */
 import { Type, type Static, type TProperties, type TSchema } from 'typebox'
 import { logLevels } from '../cluster/environment.ts'
+import {
+  conditionKinds,
+  severities,
+  type ConditionKind,
+  type Severity,
+} from '../model/condition.ts'
 import { deviceStates } from '../model/device-state.ts'
 import { messagesMax } from '../model/mailbox.ts'
 
@@ -35,6 +41,16 @@ const shape = <Properties extends TProperties>(title: string, properties: Proper
 const orNull = <Schema extends TSchema>(schema: Schema) => Type.Union([schema, Type.Null()])
 export const listOf = <Schema extends TSchema>(schema: Schema) => Type.Immutable(Type.Array(schema))
 
+const Condition = shape('Condition', {
+  kind: Type.Enum(Object.keys(conditionKinds) as [ConditionKind]),
+  subject: Type.String({ description: 'It tells conditions of one kind apart.' }),
+  severity: Type.Enum(Object.keys(severities) as [Severity]),
+  entity: text,
+  server: Type.String({ description: 'The name of the server that it concerns.' }),
+  message: text,
+  remedy: text,
+})
+
 export const NodeInfo = shape('NodeInfo', {
   entity: text,
   peer: text,
@@ -51,6 +67,7 @@ export const NodeInfo = shape('NodeInfo', {
   waitingFor: Type.Optional(
     Type.String({ description: 'What it waits for, until it has joined.' }),
   ),
+  conditions: Type.Optional(listOf(Condition)),
   missing: Type.Optional(
     Type.Immutable(
       Type.Array(text, { description: 'Known servers that are down, and not listed as members.' }),

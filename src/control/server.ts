@@ -3,6 +3,7 @@ import { chmod, rm } from 'node:fs/promises'
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http'
 import { pause, systemClock, type Clock, type Log } from '../cluster/environment.ts'
 import type { Node } from '../cluster/node.ts'
+import type { Symptom } from '../model/condition.ts'
 import { authorise } from './access.ts'
 import { createApp, isFromDialplan, problemType } from './app.ts'
 import { apiRoot, socketPath } from './client/client.ts'
@@ -40,6 +41,8 @@ export class ControlServer {
   #handle: RequestListener = () => {}
   #socket: Listener | undefined
   #tcp: TcpServer | undefined
+  /** Why the start could not serve the configured address. */
+  #tcpError: Error | undefined
   #refused = 0
 
   constructor(node: Node, options: ControlOptions) {
@@ -48,6 +51,7 @@ export class ControlServer {
     this.#clock = options.clock ?? systemClock
     this.#history = new History(node, this.#clock)
     this.#streams = new EventStreams(node, this.#history, this.#clock)
+    node.monitorPlugins.rules.add(() => this.#symptoms())
   }
 
   /** The address over TCP, such as `http://127.0.0.1:8088`. */
@@ -74,6 +78,8 @@ export class ControlServer {
       stats: () => ({
         ...this.#node.stats(),
         ...counts?.(),
+        alarms: this.#node.monitor.conditions().filter(({ severity }) => severity === 'alarm')
+          .length,
         event_streams: this.#streams.size,
         http_refused: this.#refused,
       }),
@@ -81,7 +87,10 @@ export class ControlServer {
     const app = await createApp(sources, log)
     this.#handle = (request, response) => app.routing(request, response)
     // Lamps work without the page, so another program on its port must not stop the node.
-    await this.useHttp(http).catch((error: Error) => log.error(error.message))
+    await this.useHttp(http).catch((error: Error) => {
+      this.#tcpError = error
+      log.error(error.message)
+    })
     try {
       // A process that was killed leaves its socket behind.
       await rm(path, { force: true })
@@ -114,6 +123,7 @@ export class ControlServer {
     this.#tcp = undefined
     try {
       if (options !== undefined) this.#tcp = await this.#listenOnTcp(options, tokens)
+      this.#tcpError = undefined
     } catch (error) {
       if (before !== undefined) this.#tcp = await this.#listenOnTcp(before.options, before.tokens)
       throw error
@@ -138,6 +148,12 @@ export class ControlServer {
     for (const request of unfinished.flat().filter((each) => !isEventStream(each))) {
       this.#options.log.warn(`the stop cut off the request ${request.method} ${pathOf(request)}`)
     }
+  }
+
+  *#symptoms(): Generator<Symptom> {
+    if (this.#tcpError === undefined) return
+    const message = `The setting http is on, but HTTP is not served: ${this.#tcpError.message}.`
+    yield { kind: 'http', message }
   }
 
   async #listenOnTcp(options: HttpOptions, tokens: Tokens): Promise<TcpServer> {

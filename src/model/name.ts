@@ -52,3 +52,7 @@ function matches(name: string, pieces: readonly string[]): boolean {
  * the prefix in any case.
  */
 export const isCustom = (device: string): boolean => /^custom:./i.test(device)
+
+/** A string as one word of a shell command, quoted only if it must be. */
+export const shellWord = (text: string): string =>
+  /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`

@@ -48,7 +48,7 @@ describe('random histories of the engine', () => {
   )
 
   test.each([...seeds(30), 47, 179, 797])(
-    'invariants 1, 5, 8, 10, 14 and 15 hold in the random topology %i',
+    'invariants 1, 5, 8, 10, 14, 15, 20 and 21 hold in the random topology %i',
     async (seed) => {
       await simulateTopology(seed).catch((cause: Error) => {
         throw new Error(

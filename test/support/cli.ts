@@ -38,12 +38,13 @@ export interface StartedNode {
 
 /**
  * Runs `lampfield start` on loopback in a process of its own, and resolves when the node answers.
- * `output` is a file in place of `log`.
+ * `output` is a file in place of `log`, and `host` a network namespace.
  */
 export async function startNode(
   dataDirectory: string,
   flags: readonly string[] = [],
   output?: string,
+  host?: string,
 ): Promise<StartedNode> {
   const args = [
     await bundle('src/cli/main.ts'),
@@ -55,7 +56,9 @@ export async function startNode(
     '127.0.0.1:0',
     ...flags,
   ]
-  const child = spawn(process.execPath, args, {
+  const inHost = host === undefined ? [] : ['ip', 'netns', 'exec', host]
+  const [program, ...words] = [...inHost, process.execPath, ...args]
+  const child = spawn(program!, words, {
     env: { PATH: process.env['PATH'] },
     stdio: ['ignore', output === undefined ? 'pipe' : openSync(output, 'w'), 'pipe'],
   })

@@ -116,14 +116,12 @@ export class AstDb implements Reconciler {
     const { node, settings, problems } = this.#options
     if (secureFeatures(this.#options).length === featuresNamed(settings.follow).length) return
 
-    const remedy = node.keyed
-      ? 'a SIP password: run'
-      : 'a cluster key: create one with "lampfield invite", and then run'
-    problems.raise(
-      'insecure-feature',
-      'Call forwards are not replicated. They send calls to any number, so they need ' +
-        `${remedy} "lampfield asterisk setup".`,
-    )
+    const missing = node.keyed ? 'a SIP password' : 'a cluster key'
+    const steps = node.keyed ? 'Run' : 'Create one with "lampfield invite", and then run'
+    problems.raise('insecure-feature', {
+      message: `Call forwards are not replicated. They send calls to any number, so they need ${missing}.`,
+      remedy: `${steps} "lampfield asterisk setup".`,
+    })
   }
 }
 

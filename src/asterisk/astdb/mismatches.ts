@@ -3,7 +3,7 @@
  * exponential back-off, and becomes a problem if it persists.
  */
 import type { Cancel, Clock } from '../../cluster/environment.ts'
-import type { Problems } from '../problems.ts'
+import type { Problem, Problems } from '../problems.ts'
 
 /** FreePBX writes a key up to 20 ms after its lamp. */
 const recheckMs = { min: 25, max: 60_000 }
@@ -12,7 +12,7 @@ const problemAfterMs = 10_000
 interface Mismatch {
   readonly since: number
   /** Undefined while the mismatch is young, or if it is harmless. */
-  readonly problem: string | undefined
+  readonly problem: Problem | undefined
   readonly cancelRecheck: Cancel
 }
 
@@ -29,8 +29,8 @@ export class Mismatches {
     return now - (this.#open.get(key)?.since ?? now)
   }
 
-  /** A check has found a mismatch. Without a message, it is harmless. */
-  record(key: string, message: string | undefined, recheck: () => void): void {
+  /** A check has found a mismatch. Without a problem, it is harmless. */
+  record(key: string, problem: Problem | undefined, recheck: () => void): void {
     const ageMs = this.ageMs(key)
     const isPersistent = ageMs >= problemAfterMs
     // One check falls on the moment at which the mismatch becomes a problem.
@@ -40,7 +40,7 @@ export class Mismatches {
     this.#open.get(key)?.cancelRecheck()
     this.#open.set(key, {
       since: this.clock.now() - ageMs,
-      problem: isPersistent ? message : undefined,
+      problem: isPersistent ? problem : undefined,
       cancelRecheck: this.clock.after(delayMs, recheck),
     })
     if (isPersistent) this.#reportOldest()

@@ -78,16 +78,17 @@ export class NightMode {
   #onRefused(number: string): void {
     const { settings, mismatches, log } = this.#options
     const symptom = 'on this server do not follow the shared day/night switch'
-    const remedy = 'run "lampfield asterisk setup"'
+    const setup = '"lampfield asterisk setup"'
     // Only the setup for FreePBX makes these lamps local.
     const isFreepbx = settings.devicesLocal?.test(nightSwitch.lampPrefix + number) === true
 
     if (isFreepbx) {
       const key = keyOf(number)
-      mismatches.record(key, `Calls ${symptom}, ${key}: ${remedy}.`, () => this.#enqueue(number))
+      const problem = { message: `Calls ${symptom}, ${key}.`, remedy: `Run ${setup}.` }
+      mismatches.record(key, problem, () => this.#enqueue(number))
     } else if (!this.#hasWarned) {
       this.#hasWarned = true
-      log.warn(`asterisk: calls ${symptom}. If it has FreePBX, ${remedy}`)
+      log.warn(`asterisk: calls ${symptom}. If it has FreePBX, run ${setup}`)
     }
   }
 }

@@ -9,7 +9,7 @@
 import type { Clock, Log } from '../../cluster/environment.ts'
 import { isCallTarget, type UserFeature } from '../../model/user-features.ts'
 import type { Link } from '../link/link.ts'
-import type { Problems } from '../problems.ts'
+import type { Problem, Problems } from '../problems.ts'
 import { actionOf, seedTime } from '../reconciler/action.ts'
 import type { ClusterChannel } from '../reconciler/cluster-channel.ts'
 import type { Ledger } from '../reconciler/ledger.ts'
@@ -278,26 +278,30 @@ export class UserKeys {
     return mismatches.ageMs(key) >= correctLampAfterMs
   }
 
-  #recordMismatch(key: string, message: string | undefined): void {
-    this.#options.mismatches.record(key, message, () => this.#ensureCheck(key, 'lamp'))
+  #recordMismatch(key: string, problem: Problem | undefined): void {
+    this.#options.mismatches.record(key, problem, () => this.#ensureCheck(key, 'lamp'))
   }
 
   #raiseNoDialplan(): void {
-    this.#options.problems.raise(
-      'no-dialplan',
-      'The dialplan for the setting follow does not answer, so do not disturb and forwarding ' +
-        'are not replicated: run "lampfield asterisk setup".',
-    )
+    this.#options.problems.raise('no-dialplan', {
+      message:
+        'The dialplan for the setting follow does not answer, so do not disturb and forwarding are not replicated.',
+      remedy: 'Run "lampfield asterisk setup".',
+    })
   }
 }
 
-const notWritten = (key: string): string =>
-  `Asterisk does not write ${key}, so it differs from the other servers: see the Asterisk log.`
+const notWritten = (key: string): Problem => ({
+  message: `Asterisk does not write ${key}, so it differs from the other servers.`,
+  remedy: 'See the Asterisk log.',
+})
 
-const notShared = (key: string): string =>
-  `${key} is not replicated, because its value has characters other than digits, letters, ` +
-  '+, * and #.'
+const notShared = (key: string): Problem => ({
+  message: `${key} is not replicated, because its value has characters other than digits, letters, +, * and #.`,
+  remedy: 'Set another value, or clear it.',
+})
 
-const wrongLamp = ({ feature, key, lamp }: UserKey, position: 'on' | 'off'): string =>
-  `${key} is ${position} in AstDB, but its BLF lamp is not: ` +
-  `run asterisk -rx "devstate change ${lamp} ${feature.lamp[position]}".`
+const wrongLamp = ({ feature, key, lamp }: UserKey, position: 'on' | 'off'): Problem => ({
+  message: `${key} is ${position} in AstDB, but its BLF lamp is not.`,
+  remedy: `Run asterisk -rx "devstate change ${lamp} ${feature.lamp[position]}".`,
+})

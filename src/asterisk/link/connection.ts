@@ -3,7 +3,7 @@
  * the requests of Asterisk.
  */
 import type { Clock } from '../../cluster/environment.ts'
-import { setupAdvice } from '../problems.ts'
+import { setupAdvice, type Problem } from '../problems.ts'
 import type { Reconciler } from '../reconciler/reconciler.ts'
 import { addressText, type AsteriskSettings } from '../settings.ts'
 import {
@@ -146,10 +146,10 @@ export class Connection {
     if (wereWithheld && !this.identity.hasConflict) link.resendAll()
   }
 
-  #describeRefusal({ status, reason }: SipResponse): string {
+  #describeRefusal({ status, reason }: SipResponse): Problem {
     const address = addressText(this.socket.peer)
     const remedy = this.#remedyFor(status)
-    return `Asterisk at ${address} refuses this node (${status} ${reason}). ${remedy}`
+    return { message: `Asterisk at ${address} refuses this node (${status} ${reason}).`, remedy }
   }
 
   #remedyFor(status: number): string {

@@ -72,12 +72,10 @@ export class Identity {
     this.hasConflict = differs && isEntityFixed
 
     if (this.hasConflict) {
-      return problems.raise(
-        'entity-conflict',
-        `Asterisk has the entity ID ${entity} and this node has ${node.entity}, so they ` +
-          'exchange no states: remove entity_id from lampfield.conf, or set ' +
-          `"entityid = ${node.entity}" in asterisk.conf and restart Asterisk.`,
-      )
+      return problems.raise('entity-conflict', {
+        message: `Asterisk has the entity ID ${entity} and this node has ${node.entity}, so they exchange no states.`,
+        remedy: `Remove entity_id from lampfield.conf, or set "entityid = ${node.entity}" in asterisk.conf and restart Asterisk.`,
+      })
     }
 
     if (differs) {

@@ -1,8 +1,7 @@
 /** Detects whether the local Asterisk runs, and puts the node on standby while it does not. */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
-import type { MemberView } from '../../cluster/views.ts'
-import { setupAdvice, type Problems } from '../problems.ts'
+import { setupAdvice, startAdvice, type Problems } from '../problems.ts'
 import { addressText } from '../settings.ts'
 import type { SipSocket } from '../sip/socket.ts'
 import type { Identity } from './identity.ts'
@@ -118,10 +117,10 @@ export class Watchdog {
     if (identity.reported !== undefined || !links['asterisk-devicestate'].isInStep) {
       return problems.clear('no-reports')
     }
-    problems.raise(
-      'no-reports',
-      `Asterisk at ${this.#address} accepts states, but reports none. ${setupAdvice}`,
-    )
+    problems.raise('no-reports', {
+      message: `Asterisk at ${this.#address} accepts states, but reports none.`,
+      remedy: setupAdvice,
+    })
   }
 
   /** A refused link sends no probes, because an Asterisk without the configuration logs each. */
@@ -148,22 +147,21 @@ export class Watchdog {
 
   #disconnect(): void {
     const { node, socket, problems } = this.#options
+    // After a reboot the node runs long before Asterisk does.
+    const severity = this.#asterisk === 'unknown' ? 'pending' : 'alarm'
     this.#asterisk = 'gone'
     this.#publicationDueAt = Number.POSITIVE_INFINITY
     node.standBy(true)
 
     for (const event of eventPackages) problems.clear(`${event}-refused`)
-    problems.raise('no-response', `Asterisk does not answer at ${this.#address}. ${setupAdvice}`)
+    problems.raise('no-response', {
+      severity,
+      message: `Asterisk does not answer at ${this.#address}.`,
+      remedy: startAdvice,
+    })
 
     // An Asterisk with another port publishes from it again when it starts.
     socket.resetPeer()
     for (const link of this.#links) link.disconnect()
   }
-}
-
-/** Whether Asterisk runs on the other server of a standby pair. */
-export function hasActivePartner(node: Node): boolean {
-  const isActivePartner = ({ entity, status, facts }: MemberView): boolean =>
-    entity === node.entity && status === 'alive' && facts['asterisk'] === 'connected'
-  return node.status === 'running' && node.members().some(isActivePartner)
 }

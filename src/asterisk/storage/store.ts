@@ -84,10 +84,10 @@ export class Store {
     this.#failing.add(suffix)
     if (problems.has('journal')) return
 
-    problems.raise(
-      'journal',
-      `After a crash of this node, lamps may stay on in Asterisk: ${message}.`,
-    )
+    problems.raise('journal', {
+      message: `After a crash of this node, lamps may stay on in Asterisk: ${message}.`,
+      remedy: 'Check the disk of its data directory.',
+    })
   }
 
   #onWritten(suffix: string): void {

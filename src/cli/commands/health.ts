@@ -2,10 +2,12 @@
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import { ifNotFound } from '../../control/client/fallbacks.ts'
+import type { NodeInfo } from '../../control/schemas.ts'
+import { conditionKinds, sentencesOf, type Condition } from '../../model/condition.ts'
 import { wholeNumber } from '../configuration/settings.ts'
 import { asteriskStatus, setupAdvice } from '../setup/status.ts'
 import { paint, table } from '../terminal.ts'
-import { query, type Command } from './command.ts'
+import { query, type Call, type Command } from './command.ts'
 
 export const healthCommands: readonly Command[] = [
   query({
@@ -16,18 +18,23 @@ export const healthCommands: readonly Command[] = [
     examples: ['check --others 2'],
     async request(client, _, options, env) {
       const { others = '0' } = options
-      const [report, bridge] = await Promise.all([client.check(), bridgeStatus(client)])
+      const [report, node, bridge] = await Promise.all([
+        client.check(),
+        client.node(),
+        bridgeStatus(client),
+      ])
       const wanted = wholeNumber(others, 0, 1000)
       const agreeing = report.members.filter(({ verdict }) => verdict === 'agrees').length
       const missing =
         agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
-      const alarms = [...report.alarms, ...(bridge?.problems ?? []), ...missing]
-      const notes = [...report.notes, ...(await setupAdvice(bridge, options, env))]
+      // The report of a node up to release 0.7 lacks the problems of its Asterisk.
+      const faults = [...node.problems, ...missing]
+      const setup = await setupConditions(node, bridge, options, env)
       return {
         ...report,
-        notes,
-        agreed: report.agreed && missing.length === 0 && (bridge?.problems ?? []).length === 0,
-        alarms,
+        notes: [...report.notes, ...sentencesOf(setup)],
+        agreed: report.agreed && faults.length === 0,
+        alarms: [...new Set([...report.alarms, ...faults])],
       }
     },
     show: ({ agreed, members, alarms, notes }, output) =>
@@ -100,6 +107,26 @@ export const healthCommands: readonly Command[] = [
 /** Undefined for a node without a bridge to Asterisk. */
 export function bridgeStatus(client: ControlClient): Promise<BridgeStatus | undefined> {
   return client.asterisk<BridgeStatus>().catch(ifNotFound(undefined))
+}
+
+/** The daemon may not read the files of Asterisk, so the command finds these conditions itself. */
+export async function setupConditions(
+  { entity, name }: NodeInfo,
+  bridge: BridgeStatus | undefined,
+  options: Call['options'],
+  env: NodeJS.ProcessEnv,
+): Promise<Condition[]> {
+  const { severity } = conditionKinds.setup
+  const messages = await setupAdvice(bridge, options, env)
+  return messages.map((message) => ({
+    kind: 'setup',
+    subject: '',
+    severity,
+    entity,
+    server: name,
+    message,
+    remedy: '',
+  }))
 }
 
 /** The last line of a check. */

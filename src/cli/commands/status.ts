@@ -1,10 +1,12 @@
 /** `lampfield status`: the cluster on one screen, as one node sees it. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
-import type { Member, NodeInfo, Setting } from '../../control/schemas.ts'
-import { counted, durationText, paint, shellWord, type Output } from '../terminal.ts'
-import { query, type Command } from './command.ts'
-import { bridgeStatus } from './health.ts'
+import type { Member } from '../../control/schemas.ts'
+import { sentencesOf, type Condition } from '../../model/condition.ts'
+import { counted, durationText, paint, type Output } from '../terminal.ts'
+import { query, type Call, type Command } from './command.ts'
+import { conditionsOf07 } from './compat-0.7.ts'
+import { bridgeStatus, setupConditions } from './health.ts'
 
 /** The output of `--json`. */
 interface Status {
@@ -25,6 +27,8 @@ interface Status {
   readonly page: string | null
   readonly alarms: readonly string[]
   readonly notes: readonly string[]
+  /** The alarms and notes as data. */
+  readonly conditions: readonly Condition[]
 }
 
 export const statusCommand: Command = query({
@@ -36,12 +40,16 @@ export const statusCommand: Command = query({
   isSuccess: ({ healthy }) => healthy,
 })
 
-async function readStatus(client: ControlClient): Promise<Status> {
+async function readStatus(
+  client: ControlClient,
+  _: unknown,
+  options: Call['options'],
+  env: NodeJS.ProcessEnv,
+): Promise<Status> {
   const node = await client.node()
-  const [members, channels, settings, bridge] = await Promise.all([
+  const [members, channels, bridge] = await Promise.all([
     client.members(),
     client.channels(),
-    client.settings(),
     bridgeStatus(client),
   ])
 
@@ -57,19 +65,15 @@ async function readStatus(client: ControlClient): Promise<Status> {
     left: namesOf('left'),
   }
 
-  // A server that has discovered no other one may be the only one.
-  const notes = (self?.alarmDetails ?? [])
-    .filter(({ kind }) => kind === 'unheard')
-    .map((alarm) => alarm.sentence)
-  const alarms = new Set([
-    ...nodeAlarms(node, settings),
-    ...servers.dead.map(deadServerAlarm),
-    ...members.flatMap((member) => member.alarms).filter((alarm) => !notes.includes(alarm)),
-    ...asteriskAlarms(bridge, members),
-  ])
+  const conditions = [
+    ...(node.conditions ?? conditionsOf07(node, members)),
+    ...(await setupConditions(node, bridge, options, env)),
+  ]
+  const notes = sentencesOf(conditions.filter(({ severity }) => severity === 'note'))
+  const alarms = sentencesOf(conditions.filter(({ severity }) => severity !== 'note'))
 
   return {
-    healthy: alarms.size === 0,
+    healthy: alarms.length === 0,
     name: node.name,
     version: node.version,
     uptimeMs: Math.max(0, Date.now() - Date.parse(node.startedAt)),
@@ -82,41 +86,9 @@ async function readStatus(client: ControlClient): Promise<Status> {
     mailboxes: keyCountOf('mwi'),
     values: keyCountOf('shared_db'),
     page: self?.page ?? node.page ?? null,
-    alarms: [...alarms],
+    alarms,
     notes,
-  }
-}
-
-function* nodeAlarms({ joined, page }: NodeInfo, settings: readonly Setting[]): Generator<string> {
-  if (joined === false) {
-    yield 'This node has not finished its initial sync. If that takes more than a minute, run "lampfield check".'
-  }
-
-  const hasHttp = settings.some(({ name, value }) => name === 'http' && value !== 'none')
-  if (hasHttp && page === null) {
-    yield 'The setting http is on, but HTTP is not served. The log has the cause. Fix it, and run "systemctl reload lampfield".'
-  }
-}
-
-const deadServerAlarm = (name: string): string =>
-  `${name} has crashed or is behind a network partition. Start its node, or repair the network. ` +
-  `If it was decommissioned, run "lampfield forget ${shellWord(name)}".`
-
-function* asteriskAlarms(
-  bridge: BridgeStatus | undefined,
-  members: readonly Member[],
-): Generator<string> {
-  if (bridge !== undefined) {
-    yield* bridge.problems
-    if (!bridge.connected && !bridge.standby && bridge.problems.length === 0) {
-      yield 'Asterisk has not responded yet. Run "lampfield asterisk status".'
-    }
-  }
-
-  for (const { name, status, asterisk, standby } of members) {
-    if (status === 'alive' && asterisk === 'silent' && standby !== true) {
-      yield `Asterisk on ${name} does not respond. Run "lampfield asterisk status" there.`
-    }
+    conditions,
   }
 }
 

@@ -1,6 +1,7 @@
-/** `on_alarm`: runs a program when a server dies or returns, and when an alarm begins or ends. */
+/** `on_alarm`: runs a program when an alarm begins or ends. */
 import type { Node } from '../../cluster/node.ts'
-import type { AlarmEvent, MemberEvent } from '../../cluster/views.ts'
+import type { Phase } from '../../cluster/runtime/monitor.ts'
+import { sentenceOf, type Condition, type ConditionKind } from '../../model/condition.ts'
 import type { Settings } from '../configuration/settings.ts'
 import type { HookRunner } from './hook-runner.ts'
 
@@ -9,8 +10,8 @@ const waitingMax = 1000
 
 /** The arguments of the program. */
 interface Notice {
-  readonly kind: AlarmEvent['kind'] | 'server-dead' | 'asterisk'
-  readonly phase: AlarmEvent['phase']
+  readonly kind: ConditionKind
+  readonly phase: Phase
   readonly server: string
   readonly sentence: string
 }
@@ -24,15 +25,9 @@ export class AlarmHook {
 
   constructor(node: Node, runner: HookRunner) {
     this.#runner = runner
-
-    node.addEventListener('member', ({ detail }) => {
-      const notice = noticeOf(detail)
-      if (notice !== undefined) this.add(notice)
-    })
-    node.addEventListener('alarm', ({ detail: { kind, phase, entity, sentence } }) => {
-      const server = node.members().find((member) => member.entity === entity)?.name ?? entity
-      this.add({ kind, phase, server, sentence })
-    })
+    node.monitorPlugins.observers.add((condition, phase) =>
+      this.#add(noticeOf(node, condition, phase)),
+    )
   }
 
   /** Replaces the settings. Without any, no further program is started. */
@@ -41,7 +36,7 @@ export class AlarmHook {
     if (settings?.onAlarm !== undefined) this.#runner.check(settings.onAlarm)
   }
 
-  add(notice: Notice): void {
+  #add(notice: Notice): void {
     if (this.#settings?.onAlarm === undefined) return
     if (this.#queue.length >= waitingMax) {
       this.#runner.counts.hook_changes_dropped += 1
@@ -66,15 +61,12 @@ export class AlarmHook {
   }
 }
 
-/** A server that is only suspected, restarts or is stopped on purpose needs no administrator. */
-function noticeOf({ name, from, to, reason }: MemberEvent): Notice | undefined {
-  const about = { kind: 'server-dead', server: name } as const
-  if (to === 'dead') {
-    const sentence = reason === undefined ? `${name} is dead.` : `${name} is dead: ${reason}.`
-    return { ...about, phase: 'begun', sentence }
-  }
-  if (from !== 'dead') return undefined
+function noticeOf(node: Node, condition: Condition, phase: Phase): Notice {
+  const { kind, server } = condition
+  if (kind !== 'server-dead' || phase === 'begun')
+    return { kind, phase, server, sentence: sentenceOf(condition) }
 
-  const sentence = to === 'left' ? `${name} has left the cluster.` : `${name} is back.`
-  return { ...about, phase: 'over', sentence }
+  const isBack = node.members().some(({ name, status }) => name === server && status !== 'left')
+  const sentence = isBack ? `${server} is back.` : `${server} has left the cluster.`
+  return { kind, phase, server, sentence }
 }

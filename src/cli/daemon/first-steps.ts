@@ -9,7 +9,7 @@ import {
   type Flags,
 } from '../configuration/configuration.ts'
 import { userDataDirectory } from '../configuration/settings.ts'
-import { shellWord } from '../terminal.ts'
+import { shellWord } from '../../model/name.ts'
 
 const pageAddress = '127.0.0.1:8090'
 

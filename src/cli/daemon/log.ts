@@ -2,6 +2,7 @@
 import { destination, pino, stdTimeFunctions, type DestinationStream, type Logger } from 'pino'
 import type { Settings } from '../configuration/settings.ts'
 import { paint, timeText, type Terminal } from '../terminal.ts'
+import { isJournal, withPriority } from './systemd.ts'
 
 /**
  * Output that waits for a slow reader. Beyond it lines are lost: a terminal that was stopped with
@@ -10,6 +11,13 @@ import { paint, timeText, type Terminal } from '../terminal.ts'
 const waitingMaxBytes = 4 * 1024 * 1024
 
 const colours = { error: 'red', warn: 'yellow', info: undefined, debug: 'gray' } as const
+
+interface LogRecord {
+  readonly time: string
+  readonly level: keyof typeof colours
+  readonly msg: string
+  readonly stack?: string
+}
 
 /** The standard output. Lines are lost while the disk is full, and the node goes on. */
 function openOutput(): DestinationStream {
@@ -32,28 +40,26 @@ export function createLogger(
   { env, stdout }: Terminal,
 ): Logger {
   const output = openOutput()
-  const lines: DestinationStream = {
-    write(json) {
-      const { time, level, msg, stack } = JSON.parse(json) as {
-        readonly time: string
-        readonly level: keyof typeof colours
-        readonly msg: string
-        readonly stack?: string
-      }
-      output.write(
-        `${timeText(time)} ${paint(stdout, `${level.padEnd(5)} ${msg}`, colours[level])}\n`,
-      )
-      if (stack !== undefined) output.write(`${stack.replaceAll(/^/gm, '    ')}\n`)
-    },
-  }
+  const hasPriorities = isJournal(1, env)
   const isJson =
     logFormat === 'json' ||
     (logFormat === 'auto' && env['JOURNAL_STREAM'] !== undefined && stdout.isTTY !== true)
+
+  const write = (json: string): void => {
+    const record = JSON.parse(json) as LogRecord
+    const lines = isJson ? json : textOf(record, stdout)
+    output.write(hasPriorities ? withPriority(record.level, lines) : lines)
+  }
   const options = {
     level: logLevel,
     base: null,
     timestamp: stdTimeFunctions.isoTime,
     formatters: { level: (level: string) => ({ level }) },
   }
-  return pino(options, isJson ? output : lines)
+  return pino(options, { write })
+}
+
+function textOf({ time, level, msg, stack }: LogRecord, stdout: Terminal['stdout']): string {
+  const line = `${timeText(time)} ${paint(stdout, `${level.padEnd(5)} ${msg}`, colours[level])}\n`
+  return stack === undefined ? line : `${line}${stack.replaceAll(/^/gm, '    ')}\n`
 }

@@ -3,7 +3,8 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Log } from '../../cluster/environment.ts'
 
-const leastMs = 5000
+/** A loaded server can need 10 s to start Node.js and open its store. */
+const leastMs = 15_000
 /** A node does not promise more than this. */
 const mostMs = 60_000
 /** The machine can be busier than at the last restart. */

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { Bridge } from '../../asterisk/bridge.ts'
+import { remoteProblems } from '../../asterisk/problems.ts'
 import { followUsers } from '../../asterisk/state/users.ts'
 import { systemUdp } from '../../asterisk/sip/udp.ts'
 import { withNames } from '../../asterisk/sip/named-hosts.ts'
@@ -16,6 +17,7 @@ import { connectionsFact } from '../../control/inspection/connections.ts'
 import type { ControlServer } from '../../control/server.ts'
 import { builtInChannels, builtInNames } from '../../model/built-in-channels.ts'
 import type { ChannelRole } from '../../model/channel.ts'
+import type { Symptom } from '../../model/condition.ts'
 import { messageOf } from '../../model/error.ts'
 import {
   faultsError,
@@ -121,6 +123,7 @@ class Service {
   readonly #version: string
   #settings: Settings
   #views: readonly SettingView[]
+  #reloadFaults: readonly Symptom[] = []
 
   constructor({ settings, views, warnings }: Configuration, logger: Logger, version: string) {
     const { general, asterisk, reducers } = settings
@@ -157,6 +160,7 @@ class Service {
       log,
     })
     this.#node = node
+    node.monitorPlugins.rules.add(() => [...remoteProblems(node), ...this.#reloadFaults])
     this.#hookRunner = new HookRunner(log, general.dataDir)
     this.#alarmHook = new AlarmHook(node, this.#hookRunner)
 
@@ -170,8 +174,6 @@ class Service {
         journalFile,
         udp: withNames(systemUdp, asterisk.asterisk.host, systemClock),
         entityFixed: general.entityId !== undefined,
-        onProblem: (event) =>
-          this.#alarmHook.add({ kind: 'asterisk', server: node.name, ...event }),
         log,
       })
     }
@@ -255,14 +257,13 @@ class Service {
   #facts(): Readonly<Record<string, string>> {
     const page =
       this.#settings.general.pageUrl ?? pageAddress(this.#control?.url, this.#node.addresses())
-    const status = this.#bridge?.status()
     const follow = this.#settings.asterisk.follow.join()
     return {
       version: this.#version,
       ...connectionsFact(this.#node.members()),
       ...(page && { page }),
       ...(follow && { follow }),
-      ...(status && { asterisk: status.connected ? 'connected' : 'silent' }),
+      ...this.#bridge?.facts(),
     }
   }
 
@@ -311,6 +312,7 @@ class Service {
         .filter(({ value }, at) => value !== this.#views[at]?.value)
         .map(({ name }) => name)
       const waiting = changed.filter((name) => !liveSettings.test(name))
+      this.#reloadFaults = []
       this.#settings = settings
       this.#views = views.map((view, at) =>
         liveSettings.test(view.name) ? view : this.#views[at]!,
@@ -318,6 +320,8 @@ class Service {
       this.#log.info(`the configuration was reloaded. Changed: ${changed.join(', ') || 'nothing'}`)
       if (waiting.length > 0) this.#log.warn(`the node must be restarted for ${waiting.join(', ')}`)
     } catch (error) {
+      const message = `The configuration was not reloaded: ${messageOf(error).replaceAll('\n', '; ')}.`
+      this.#reloadFaults = [{ kind: 'reload-failed', message }]
       this.#log.error(`the configuration was not reloaded: ${(error as Error).message}`)
     }
   }

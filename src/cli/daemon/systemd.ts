@@ -1,8 +1,8 @@
 /** The unit of the service, and what a node tells systemd. */
 import { spawn, spawnSync } from 'node:child_process'
-import { realpathSync } from 'node:fs'
+import { fstatSync, realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
-import type { Log } from '../../cluster/environment.ts'
+import type { Log, LogLevel } from '../../cluster/environment.ts'
 
 /**
  * Tells systemd that this process is `READY=1`, or still alive with `WATCHDOG=1`. Node.js has no
@@ -14,6 +14,19 @@ export function notifySystemd(message: string, log: Log): void {
     .on('error', (error) => log.warn(`systemd-notify ${message} failed: ${error.message}`))
     .unref()
 }
+
+const priorities: Readonly<Record<LogLevel, number>> = { error: 3, warn: 4, info: 6, debug: 7 }
+
+/** Child processes inherit the variable, so only the device and inode in it identify the journal. */
+export function isJournal(descriptor: number, env: NodeJS.ProcessEnv): boolean {
+  if (env['JOURNAL_STREAM'] === undefined) return false
+  const { dev, ino } = fstatSync(descriptor, { bigint: true })
+  return env['JOURNAL_STREAM'] === `${dev}:${ino}`
+}
+
+/** journald takes a prefix such as `<4>` off each line, and uses it as the priority. */
+export const withPriority = (level: LogLevel, lines: string): string =>
+  lines.replaceAll(/[^\n]+/g, `<${priorities[level]}>$&`)
 
 const restartDelayMs = 10_000
 
@@ -47,15 +60,12 @@ export function losesNotifications(): boolean {
 /** A systemd unit that runs this program on this machine. */
 export function systemdUnit(user: string, config: string | undefined): string {
   // npx starts the program through a link in its cache.
-  const program = [
-    process.execPath,
-    realpathSync(process.argv[1] ?? ''),
-    'start',
-    ...(config === undefined ? [] : ['--config', config]),
-  ]
-  const command = program
-    .map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`)
-    .join(' ')
+  const commandOf = (...words: readonly string[]): string =>
+    [process.execPath, realpathSync(process.argv[1] ?? ''), ...words]
+      .map((word) => `"${word.replaceAll('%', '%%').replaceAll('$', '$$$$')}"`)
+      .join(' ')
+  const start = commandOf('start', ...(config === undefined ? [] : ['--config', config]))
+  const check = commandOf('config', 'check', ...(config === undefined ? [] : [config]))
   return `# Install it as root:
 #   useradd --system ${user} && mkdir -p /etc/lampfield && chown -R ${user} /etc/lampfield
 #   lampfield systemd > /etc/systemd/system/lampfield.service
@@ -70,9 +80,11 @@ StartLimitIntervalSec=0
 [Service]
 ${losesNotifications() ? 'Type=simple' : 'Type=notify\nWatchdogSec=30'}
 NotifyAccess=all
-ExecStart=${command}
+ExecStart=${start}
 # Not every system has a program named kill.
 ExecReload=/bin/sh -c 'kill -HUP $MAINPID'
+# A signal has no result. This makes the reload fail if the node refuses the file.
+ExecReload=${check}
 User=${user}
 StateDirectory=lampfield
 StateDirectoryMode=0700

@@ -3,7 +3,8 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ControlClient } from '../../control/client/client.ts'
 import { ifUnreachable } from '../../control/client/fallbacks.ts'
-import { counted, shellWord } from '../terminal.ts'
+import { shellWord } from '../../model/name.ts'
+import { counted } from '../terminal.ts'
 
 /** Returns undefined if the node brings nothing along. */
 export async function lastingDataWarning(

@@ -1,10 +1,12 @@
 /** Compares this node with every other server. */
+import { conditionKinds, sentencesOf } from '../../model/condition.ts'
 import type { EntityId } from '../../model/entity-id.ts'
 import { pause } from '../environment.ts'
 import { isStandby, placeOf, type DescribedMember, type Member } from '../membership/member.ts'
 import { limits } from '../network/limits.ts'
 import type { CheckedMember, CheckReport } from '../views.ts'
-import { alarmsOf } from './alarms.ts'
+import { absencesOf } from './absences.ts'
+import { alarmSymptomsOf } from './alarms.ts'
 import { isHarmless, isOfShownState, describeFinding, type Finding } from './findings.ts'
 import type { Inspected } from './inspected.ts'
 import { ReplicaComparison } from './replica-comparison.ts'
@@ -18,10 +20,6 @@ const looks = { count: 4, pauseMs: 250, lateMs: 3000 }
 
 /** A check waits for a node that has just started, and looks so often whether it has joined. */
 const joinPauseMs = 50
-
-const notJoined =
-  'This server has not joined its cluster yet: it waits for the states of a server that it knows ' +
-  'or has been given as a peer.'
 
 interface Outcome {
   readonly verdict: CheckedMember['verdict']
@@ -48,9 +46,8 @@ export async function check(node: Inspected, signal: AbortSignal | undefined): P
     .filter((member) => member !== memberlist.self && member.status !== 'left')
   const compared = await Promise.all(others.map((member) => checkMember(node, member, signal)))
 
-  const alarms = alarmsOf(node)
-  // A server that hears no other one may be the only one.
-  const isQuiet = hasJoined && alarms.every(({ kind }) => kind === 'unheard')
+  const alarms = alarmSymptomsOf(node)
+  const isQuiet = hasJoined && alarms.every(({ kind }) => conditionKinds[kind].severity === 'note')
   const isAlone = memberlist.live().length === 1
   const found = isQuiet && isAlone ? memberlist.others().filter(isOnlyFound) : []
 
@@ -67,11 +64,11 @@ export async function check(node: Inspected, signal: AbortSignal | undefined): P
   ]
   const findings = checked.flatMap((each) => each.findings)
 
-  const messages = [...new Set(alarms.map(({ sentence }) => sentence))]
+  const joining = [...absencesOf(node)].filter(({ kind }) => kind === 'joining')
   const report = {
     agreed: isQuiet && findings.every(isHarmless),
     members: checked.map((each) => ({ ...each, findings: each.findings.map(describeFinding) })),
-    alarms: hasJoined ? messages : [...messages, notJoined],
+    alarms: sentencesOf([...alarms, ...joining]),
   }
   const differing = compared.filter(({ verdict }) => verdict === 'differs')
   return { report, isReplicated: differing.every((each) => each.findings.every(isOfShownState)) }

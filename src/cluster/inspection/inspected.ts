@@ -18,12 +18,12 @@ export interface Inspected {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf' | 'timeoutsOf'>
   readonly diagnosis: Pick<Diagnosis, 'stalled' | 'isolation'>
-  readonly roster: Pick<Roster, 'missing'>
+  readonly roster: Pick<Roster, 'missing' | 'left'>
   readonly replica: Pick<Replica, 'states'>
   readonly lasting: Pick<LastingValues, 'winnerOf' | 'valueOf' | 'registers' | 'expiryClock'>
   readonly author: Pick<Author, 'expiresAt'>
   readonly entryLimit: Pick<EntryLimit, 'fullMembers' | 'fullChannels' | 'firstRefusedKey'>
-  readonly readiness: { readonly hasJoined: boolean }
+  readonly readiness: { readonly hasJoined: boolean; readonly waitingFor: string | undefined }
   readonly store: Pick<NodeStore, 'refusal' | 'loss' | 'keepsLastingValues'>
   /** A check and a measurement ask the neighbours with ordinary syncs. */
   readonly client: Pick<SyncClient, 'sync'>

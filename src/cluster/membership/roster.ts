@@ -50,6 +50,11 @@ export class Roster {
     )
   }
 
+  /** The servers that have said goodbye, and can return. */
+  left(): KnownServer[] {
+    return this.#servers.filter((server) => hasLeft(server) && server.isTemporary === false)
+  }
+
   /** Takes over what the memberlist knows now. Returns whether the servers have changed. */
   update(forgotten: ReadonlySet<string>): boolean {
     const hasChanged = this.#updateServers(forgotten)
@@ -70,7 +75,7 @@ export class Roster {
       others.filter(({ status }) => status === 'left').map(({ peer }) => peer),
     )
 
-    const absent = absentOf(this.#servers, live)
+    const absent = absentOf([...this.#unrecorded(), ...this.#servers], live)
       .filter(({ peer }) => !forgotten.has(peer))
       .map((server) => (leftPeers.has(server.peer) ? { ...server, addresses: [] } : server))
     const expected = absent.filter((server) => !hasLeft(server))
@@ -82,14 +87,27 @@ export class Roster {
     return true
   }
 
-  #recordOf({ peer, description }: DescribedMember): KnownServer {
+  /** The servers that have joined and died since the last update. */
+  #unrecorded(): KnownServer[] {
+    const isRecorded = ({ description }: DescribedMember): boolean =>
+      this.#servers.some(
+        ({ entity, name }) => entity === description.entity && name === description.name,
+      )
+    const { self } = this.#memberlist
+    const dead = this.#memberlist
+      .servers()
+      .filter((member) => member.status === 'dead' && serverOf(member) !== serverOf(self))
+    return dead.filter((member) => !isRecorded(member)).map((member) => this.#recordOf(member))
+  }
+
+  #recordOf({ peer, status, description }: DescribedMember): KnownServer {
     const { entity, name, addresses, isTemporary } = description
     const wasShared = this.#servers.some(
       (known) => known.entity === entity && known.name === name && known.isNameShared === true,
     )
     const isShared = this.#memberlist.all().some((other) => {
       const isNamesake = other.description?.name === name && other.feed.entity !== entity
-      return isNamesake && other.status === 'alive'
+      return isNamesake && other.status === 'alive' && status === 'alive'
     })
     return {
       entity,
@@ -102,13 +120,29 @@ export class Roster {
   }
 
   #updatePartner(forgotten: ReadonlySet<string>): void {
-    const isForgotten = this.#partner !== undefined && forgotten.has(this.#partner.peer)
-    const known = isForgotten ? undefined : this.#partner
+    const isGone =
+      this.#partner !== undefined &&
+      (forgotten.has(this.#partner.peer) || this.#hasOwnEntityId(this.#partner))
+    const known = isGone ? undefined : this.#partner
     const partner = partnerOf(this.#memberlist.self, this.#memberlist.others(), known)
     if (JSON.stringify(partner) === JSON.stringify(this.#partner)) return
 
     this.#partner = partner
     this.#store.keepPartner(partner)
+  }
+
+  /** A clone whose Asterisk starts late looks like a standby, until it gets its own entity ID. */
+  #hasOwnEntityId({ name, peer }: Partner): boolean {
+    const { entity } = this.#memberlist.self.feed
+    const isNameShared = this.#servers.some(
+      (each) => each.peer === peer && each.isNameShared === true,
+    )
+    const isThatServer = (member: DescribedMember): boolean =>
+      member.peer === peer || (member.description.name === name && !isNameShared)
+    return this.#memberlist
+      .live()
+      .filter(isDescribed)
+      .some((member) => member.feed.entity !== entity && isThatServer(member))
   }
 }
 

@@ -13,6 +13,7 @@ import { labelOf, type Member } from '../membership/member.ts'
 import { interfaceEntityId } from '../network/identity.ts'
 import type { NetworkHandlers } from '../network/network.ts'
 import type { Settings } from '../options.ts'
+import { Monitor, type MonitorPlugins } from './monitor.ts'
 import { createParts, type EngineEvent, type Parts } from './parts.ts'
 import type { Intent, WriteOptions } from '../replication/author.ts'
 import { HandOver } from '../replication/sync/hand-over.ts'
@@ -32,6 +33,7 @@ const confirmationMaxMs = 5000
 export class Engine {
   /** Callers only read them. All changes go through the methods of the engine. */
   readonly parts: Parts
+  readonly monitor: Monitor
   readonly #events: EventQueue<EngineEvent>
   readonly #description: SelfDescription
   readonly #reporter: Reporter
@@ -41,7 +43,13 @@ export class Engine {
   #peers: readonly string[]
   #cancelTick: Cancel = () => {}
 
-  constructor(settings: Settings, store: NodeStore, role: Readonly<Role>, listeners: Listeners) {
+  constructor(
+    settings: Settings,
+    store: NodeStore,
+    role: Readonly<Role>,
+    listeners: Listeners,
+    plugins: MonitorPlugins,
+  ) {
     this.#events = new EventQueue(settings.clock, {
       onEvent: (event) => this.#handle(event),
       onError: (error) => this.parts.telemetry.onBug('the event queue', error),
@@ -49,6 +57,7 @@ export class Engine {
     this.parts = createParts(settings, store, this.#events)
     this.#description = new SelfDescription({ ...this.parts, role })
     this.#reporter = new Reporter(this.parts, listeners)
+    this.monitor = new Monitor(this.parts, plugins, listeners, this.leaving)
     this.#peers = settings.peers
 
     const { peer } = this.parts.memberlist.self
@@ -60,10 +69,6 @@ export class Engine {
 
   get entity(): EntityId {
     return this.#run.entity
-  }
-
-  get alarmCount(): number {
-    return this.#reporter.alarmCount
   }
 
   /** Aborted when the run accepts no more writes. */
@@ -327,6 +332,7 @@ export class Engine {
         this.#reporter.reportVerdict(event.member)
         replica.activate()
         if (detector.isAccusedHere(event.member)) gossip.commitSoon()
+        if (event.member.status === 'dead') this.monitor.updateSoon()
         return this.#reporter.reportMember(event.member)
 
       case 'accused':
@@ -387,6 +393,7 @@ export class Engine {
     this.#sweepMembers()
     this.describe()
     diagnosis.tick()
+    this.monitor.update()
     this.#reporter.tick()
     store.retry(this.#run.incarnation)
 
@@ -401,8 +408,10 @@ export class Engine {
   #sweepMembers(): void {
     const { departures, roster } = this.parts
     const forgotten = departures.forgotten()
+    const unlisted = roster.missing().filter(({ peer }) => forgotten.has(peer))
     departures.sweep()
     if (roster.update(forgotten)) this.#setSeeds()
+    for (const server of unlisted) this.#reporter.reportForgotten(server)
   }
 
   #setSeeds(): void {

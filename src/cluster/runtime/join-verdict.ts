@@ -82,8 +82,9 @@ function awaitsSeed({ seeds, syncedWith, isRestored }: JoinFacts): boolean {
   return syncedWith === 'starting' && !isRestored && seeds === 'dialling'
 }
 
-function isSearching({ sources, isSyncing }: JoinFacts): boolean {
+function isSearching({ sources, syncedWith, isSyncing }: JoinFacts): boolean {
   const isOnItsWay = ({ link, isFeedMissing }: Source): boolean =>
     link === 'opening' || isFeedMissing
-  return sources.length === 0 || isSyncing || sources.some(isOnItsWay)
+  const canHearOfMore = isSyncing && syncedWith !== 'joined'
+  return sources.length === 0 || canHearOfMore || sources.some(isOnItsWay)
 }

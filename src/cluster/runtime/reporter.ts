@@ -1,11 +1,10 @@
-/** Tells the application and the log what has changed: keys, members and alarms. */
+/** Tells the application and the log what has changed: keys and members. */
 import type { StateEvent } from '../../model/cluster-state.ts'
 import { copyOf } from '../../model/value.ts'
-import { alarmsOf } from '../inspection/alarms.ts'
 import type { Inspected } from '../inspection/inspected.ts'
 import { channelsOf, reasonOf, speakerOf, statusOf } from '../inspection/members.ts'
 import { isDescribed, labelOf, serverOf, type Member } from '../membership/member.ts'
-import type { Alarm, MemberStatus, NodeEvents } from '../views.ts'
+import type { MemberEvent, MemberStatus, NodeEvents } from '../views.ts'
 
 /** Where the events of a run go. */
 export interface Listeners {
@@ -18,16 +17,11 @@ export class Reporter {
   readonly #listeners: Listeners
   /** The last reported status of each server. */
   readonly #statuses = new Map<string, MemberStatus>()
-  /** The alarms that have begun and are not over, by kind and subject. */
-  readonly #alarms = new Map<string, Alarm>()
+  #hasMetCluster = false
 
   constructor(node: Inspected, listeners: Listeners) {
     this.#node = node
     this.#listeners = listeners
-  }
-
-  get alarmCount(): number {
-    return this.#alarms.size
   }
 
   reportState(event: StateEvent): void {
@@ -61,30 +55,26 @@ export class Reporter {
    * Reports the server of a member if its status has changed. Its runs take over from each other.
    */
   reportMember(member: Member): void {
-    const { memberlist, settings } = this.#node
+    const { memberlist } = this.#node
     const server = serverOf(member)
     if (!isDescribed(member) || server === serverOf(memberlist.self)) return
 
     const { entity, name } = member.description
-    const speaker = speakerOf(memberlist, entity, name)
+    // A forgotten member is no longer listed.
+    const isForgotten = member.health.verdict.reason === 'forgotten'
+    const speaker = speakerOf(memberlist, entity, name) ?? (isForgotten ? member : undefined)
     if (speaker === undefined) return
 
     const from = this.#statuses.get(server)
     const to = statusOf(speaker, memberlist)
-    if (to === from) return
-    this.#statuses.set(server, to)
-
     const reason = reasonOf(speaker)
-    const change = to === 'left' ? `${name} has left the cluster` : `${name} is ${to}`
-    const line = reason === undefined ? change : `${change}: ${reason}`
-    settings.log[to === 'suspect' ? 'debug' : 'info'](line, { entity })
-    this.#listeners.emit('member', {
-      entity,
-      name,
-      from,
-      to,
-      ...(reason !== undefined && { reason }),
-    })
+    this.#reportStatus({ entity, name, from, to, ...(reason !== undefined && { reason }) })
+  }
+
+  /** Reports that a server was forgotten which only the roster still knew. */
+  reportForgotten({ entity, name }: Pick<MemberEvent, 'entity' | 'name'>): void {
+    const from = this.#statuses.get(`${entity} ${name}`) ?? 'dead'
+    this.#reportStatus({ entity, name, from, to: 'left' })
   }
 
   /** Warns if the data directory brings lasting values from a cluster with another name. */
@@ -117,33 +107,28 @@ export class Reporter {
 
   /** Call it once for each heartbeat. */
   tick(): void {
-    this.#reportAlarms()
-
     const listed = new Set(this.#node.memberlist.all().map(serverOf))
     for (const server of this.#statuses.keys()) {
       if (!listed.has(server)) this.#statuses.delete(server)
     }
   }
 
-  /** An alarm is resolved with the message with which it began, so that a reader can pair the two. */
-  #reportAlarms(): void {
-    const { log } = this.#node.settings
-    const present = new Map(
-      alarmsOf(this.#node).map((alarm) => [`${alarm.kind} ${alarm.subject}`, alarm]),
-    )
+  #reportStatus(event: MemberEvent): void {
+    const { entity, name, from, to, reason } = event
+    if (to === from) return
+    this.#statuses.set(`${entity} ${name}`, to)
 
-    for (const [id, alarm] of present) {
-      if (this.#alarms.has(id)) continue
-      this.#alarms.set(id, alarm)
-      log.warn(alarm.sentence)
-      this.#listeners.emit('alarm', { ...alarm, phase: 'begun' })
-    }
+    const change = to === 'left' ? `${name} has left the cluster` : `${name} is ${to}`
+    const line = reason === undefined ? change : `${change}: ${reason}`
+    this.#node.settings.log[to === 'suspect' ? 'debug' : 'info'](line, { entity })
+    if (to === 'alive') this.#reportFirstMeeting()
+    this.#listeners.emit('member', event)
+  }
 
-    for (const [id, alarm] of this.#alarms) {
-      if (present.has(id)) continue
-      this.#alarms.delete(id)
-      log.info(`Resolved: ${alarm.sentence}`)
-      this.#listeners.emit('alarm', { ...alarm, phase: 'over' })
-    }
+  #reportFirstMeeting(): void {
+    const { name, cluster, log } = this.#node.settings
+    const { entity } = this.#node.memberlist.self.feed
+    if (!this.#hasMetCluster) log.info(`${name} joined the cluster ${cluster} as ${entity}`)
+    this.#hasMetCluster = true
   }
 }

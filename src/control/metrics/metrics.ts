@@ -40,7 +40,7 @@ const gauges: Readonly<Record<string, string>> = {
   connections: 'Servers with a direct connection to this one.',
   entries: 'States that all live servers report together.',
   own_entries: 'States that this server reports.',
-  alarms: 'Present alarms of this node. "lampfield check" prints them.',
+  alarms: 'Present alarms of this node. "lampfield status" prints them.',
   asterisk_problems: 'Present problems with Asterisk. "lampfield asterisk status" prints them.',
   event_streams: 'Open streams of server-sent events.',
 }
@@ -90,12 +90,23 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
         )
       }
 
+      add(
+        'condition',
+        '1 for each present condition, by its kind, severity and server.',
+        node.monitor
+          .conditions()
+          .map(({ kind, severity, server }) => [{ kind, severity, server }, 1]),
+      )
+
       const members = node.members()
-      const countOf = (status: string): number =>
-        members.filter((member) => member.status === status).length
+      const known = [
+        ...members.map(({ status }) => status),
+        ...node.missingServers().map(() => 'dead'),
+      ]
+      const countOf = (status: string): number => known.filter((each) => each === status).length
       add(
         'members',
-        'Servers by status.',
+        'Servers by status. A server stays dead until it returns or is forgotten.',
         statuses.map((status) => [{ status }, countOf(status)]),
       )
       const others = members.filter(({ status }) => status === 'alive' || status === 'suspect')

@@ -14,9 +14,14 @@ const checkMaxMs = 15_000
 export function Agreement({ live }: { readonly live: Live }): JSX.Element {
   const [isOpen, setOpen] = useState(false)
   const [clicks, setClicks] = useState(0)
-  const members = live.members.map(({ peer, status, alarms }) => [peer, status, alarms.length])
+  const members = live.members.map(({ peer, status }) => [peer, status])
+  const conditions = live.node?.conditions?.map(({ kind, subject, severity }) => [
+    kind,
+    subject,
+    severity,
+  ])
   const result = useAnswer<Check>('/check', {
-    validFor: JSON.stringify([members, clicks]),
+    validFor: JSON.stringify([members, conditions, clicks]),
     refreshOn: [Math.floor(live.heardAt / checkEveryMs)],
     waitMs: checkMaxMs,
   })
@@ -49,11 +54,11 @@ interface Summary {
 }
 
 function summaryOf(
-  { members, connection, heardAt }: Live,
+  { node, members, connection, heardAt }: Live,
   { answer, error }: Result<Check>,
 ): Summary {
   const here = members.filter(isHere).length
-  const hasDead = members.some(({ status }) => status === 'dead')
+  const hasDead = node?.conditions?.some(({ kind }) => kind === 'server-dead') === true
 
   if (connection !== 'live') return { text: `${counted(here, 'server')} at ${clockTime(heardAt)}` }
   if (here < 2) return { tone: 'warn', text: hasDead ? 'All others unreachable' : 'Single server' }

@@ -1,13 +1,15 @@
 /** What people must know before they believe what the page shows. */
 import type { JSX } from 'preact'
-import type { Member } from '../schemas.ts'
+import { sentencesOf, type Condition } from '../../model/condition.ts'
 import type { Live } from './live.ts'
 import { clockTime } from './words.ts'
 
 export function Banners({ live }: { readonly live: Live }): JSX.Element {
-  const { node, members, connection, heardAt } = live
-  const dead = members.filter(({ status }) => status === 'dead')
-  const alarms = new Set([...(node?.problems ?? []), ...members.flatMap(({ alarms }) => alarms)])
+  const { node, connection, heardAt } = live
+  const conditions = node?.conditions ?? []
+  const dead = conditions.filter(({ kind }) => kind === 'server-dead')
+  const notes = conditions.filter(({ severity }) => severity === 'note')
+  const alarms = conditions.filter((each) => !dead.includes(each) && !notes.includes(each))
 
   return (
     <section id="notices" aria-label="Notices">
@@ -30,12 +32,17 @@ export function Banners({ live }: { readonly live: Live }): JSX.Element {
           <b>{dead.length === 1 ? '1 server is' : `${dead.length} servers are`} unreachable</b>{' '}
           {namesOf(dead)}: crashed, or behind a network partition. Grey lamps show the last known
           states, which phones no longer get. Forget a decommissioned server in the{' '}
-          <a href="#servers">list of servers</a>.
+          <a href="#servers">list of servers</a>, or with <code>lampfield forget</code>.
         </p>
       )}
-      {[...alarms].map((alarm) => (
+      {sentencesOf(alarms).map((alarm) => (
         <p role="alert" class="banner" data-tone="bad" key={alarm}>
           <b>Alarm</b> {alarm}
+        </p>
+      ))}
+      {sentencesOf(notes).map((note) => (
+        <p class="banner" data-tone="warn" key={note}>
+          <b>Note</b> {note}
         </p>
       ))}
       {node?.keyed === false && (
@@ -48,8 +55,8 @@ export function Banners({ live }: { readonly live: Live }): JSX.Element {
   )
 }
 
-function namesOf(members: readonly Member[]): string {
-  const names = members.map(({ name }) => name)
+function namesOf(conditions: readonly Condition[]): string {
+  const names = conditions.map(({ server }) => server)
   if (names.length <= 4) return names.join(', ')
   return `${names.slice(0, 3).join(', ')} and ${names.length - 3} more`
 }

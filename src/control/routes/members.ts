@@ -1,6 +1,7 @@
 /** The routes about the servers of the cluster: `/members`, `/check`, `/roundTrips`. */
 import { Type } from 'typebox'
 import type { Node } from '../../cluster/node.ts'
+import { isLibraryKind, sentencesOf, severities } from '../../model/condition.ts'
 import { connectionsOf } from '../inspection/connections.ts'
 import { leftoverNotes } from '../inspection/leftovers.ts'
 import { sameNumberNote } from '../inspection/same-number.ts'
@@ -79,5 +80,16 @@ async function check(node: Node): Promise<schemas.Check> {
     .some((role) => role.channel === 'device_state' && role.subscribe)
   const note = hasDevices ? sameNumberNote(node.entries('device_state'), node.members()) : undefined
   const notes = [note, ...leftoverNotes(node)].filter((each) => each !== undefined)
-  return { ...report, notes }
+
+  // The report already has dead servers as members, and the alarms of the library.
+  const added = node.monitor
+    .conditions()
+    .filter(({ kind }) => kind !== 'server-dead' && !isLibraryKind(kind))
+  const faults = added.filter(({ severity }) => severities[severity].failsCheck)
+  return {
+    agreed: report.agreed && faults.length === 0,
+    members: report.members,
+    alarms: [...new Set([...report.alarms, ...sentencesOf(faults)])],
+    notes: [...notes, ...sentencesOf(added.filter((each) => !faults.includes(each)))],
+  }
 }

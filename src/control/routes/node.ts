@@ -22,6 +22,7 @@ export function nodeRoutes(app: App, { node, program, startedAt, stats, url }: S
       startedAt,
       joined: status === 'running' && node.hasJoined(),
       waitingFor: node.readiness.waitingFor,
+      conditions: node.monitor.conditions(),
       missing: status === 'running' ? node.missingServers() : [],
       page: url() ?? null,
       problems: asterisk?.().problems ?? [],

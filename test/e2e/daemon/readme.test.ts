@@ -65,9 +65,9 @@ describe('the commands of README and the manual', () => {
     expect(bench).toMatch(/^npm run bench /)
     const output = run(`{ ${start}
 } >/mnt/log 2>&1 &
-until grep 'joined the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
+until grep 'looks for the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
 ${demo}`)
-    expect(output).toContain('joined the cluster lampfield')
+    expect(output).toContain('looks for the cluster lampfield')
     const withoutTimes = (text: string): string => text.replaceAll(/ *(\(.*\))?$/gm, '')
     expect(withoutTimes(output)).toContain(withoutTimes(example('README.md', 'Both sides')))
     expect(output).not.toContain('INVALID')

@@ -96,6 +96,18 @@ describe('the Debian package', () => {
       await until(() => system.shows(`lampfield ${second} get Custom:door`, 'INUSE'))
       const changes = system.spawn(`lampfield ${second} watch --json`)
 
+      await system.run("sed -i 's/^.general.$/&\\nloglevel = debug/' /etc/lampfield/lampfield.conf")
+      expect(await system.run('systemctl reload lampfield || echo refused')).toContain('refused')
+      for (const command of [
+        'lampfield status || true',
+        'journalctl --unit lampfield -p warning',
+      ]) {
+        await expect
+          .poll(() => system.run(command))
+          .toMatch(/lampfield\.conf:\d+: loglevel is unknown/)
+      }
+      await system.run("sed -i '/^loglevel/d' /etc/lampfield/lampfield.conf")
+
       const changeName = "sed -i 's/^.general.$/&\\nname = first/' /etc/lampfield/lampfield.conf"
       await system.run(`${changeName} && systemctl reload lampfield`)
       await until(() =>

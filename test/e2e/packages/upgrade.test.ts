@@ -10,7 +10,7 @@ import { Lan } from '../../support/lan.ts'
 import { has, makeDirectory } from '../../support/machine.ts'
 import { root } from '../../support/manual-pages.ts'
 import { DebianSystem, debianWithAsterisk } from '../../support/pbx/debian.ts'
-import { revisions } from '../../support/releases.ts'
+import { revisions, type Release } from '../../support/releases.ts'
 import { pass } from '../../support/wait.ts'
 
 const directory = makeDirectory()
@@ -29,10 +29,14 @@ const asteriskFiles = {
     '[general]\nenabled = yes\nbindaddr = 127.0.0.1\n[test]\nsecret = test\nread = call\n',
 }
 
-async function buildPackages(): Promise<void> {
-  const script = `mkdir source; cd source; git -C "$1" archive "$2" | tar -x
-    ln -s "$1/node_modules"; npm run deb; mv *.deb ../earlier.deb`
-  await execute('sh', ['-ec', script, 'sh', root, revisions['0.6']], { cwd: directory })
+async function buildPackages(...releases: readonly Release[]): Promise<void> {
+  const script = `mkdir "$3"; cd "$3"; git -C "$1" archive "$2" | tar -x
+    ln -s "$1/node_modules"; npm run deb; mv *.deb "../$3.deb"`
+  for (const release of releases) {
+    await execute('sh', ['-ec', script, 'sh', root, revisions[release], release], {
+      cwd: directory,
+    })
+  }
   await copyFile(join(root, await buildDebianPackage()), join(directory, 'today.deb'))
 }
 
@@ -40,10 +44,11 @@ async function startEarlierServer(
   t: TestContext,
   host: string,
   number: number,
+  release: Release,
 ): Promise<DebianSystem> {
   const debian = join(directory, `pbx${number}`)
   await execute('cp', ['--archive', await debianWithAsterisk('bullseye'), debian])
-  await execute('cp', ['earlier.deb', 'today.deb', join(debian, 'srv')], { cwd: directory })
+  await execute('cp', [`${release}.deb`, 'today.deb', join(debian, 'srv')], { cwd: directory })
   await writeFile(join(debian, 'etc/hostname'), `pbx${number}`)
   const changes = Array.from(
     { length: 100 },
@@ -56,18 +61,27 @@ async function startEarlierServer(
 
   const system = await DebianSystem.start(t, debian, host)
   await system.run(
-    'apt-get install -y /srv/earlier.deb </dev/null && lampfield asterisk setup --yes',
+    `apt-get install -y /srv/${release}.deb </dev/null && lampfield asterisk setup --yes`,
   )
   await restartSlowly(system)
   return system
 }
 
-/** A restart may take twice as long as the last one. After this one, load cannot fail the test. */
+/**
+ * In an upgrade the earlier release announces the time: twice that of its last restart, and at
+ * least 5 s. That minimum is too short on a loaded machine, and today's package cannot change it.
+ */
 async function restartSlowly(system: DebianSystem): Promise<void> {
   const dropIns = '/run/systemd/system/lampfield.service.d'
   await system.run(`set -e; mkdir -p ${dropIns}
     printf '[Service]\\nExecStartPre=/bin/sleep 10\\n' >${dropIns}/slow.conf
     systemctl daemon-reload; systemctl restart lampfield; rm ${dropIns}/slow.conf`)
+}
+
+/** Three busy processes for each core slow the start down to a quarter. */
+async function restartUnderLoad(system: DebianSystem): Promise<void> {
+  await system.run(`for each in $(seq $((3 * $(nproc)))); do timeout 60 yes >/dev/null & busy="$busy $!"; done
+    systemctl restart lampfield; kill $busy`)
 }
 
 /** Returns a function that lists the extensions whose hints have changed since. */
@@ -80,31 +94,42 @@ async function watchLamps(system: DebianSystem): Promise<() => string[]> {
   return () => events().match(/(?<=^Exten: )\d+/gm) ?? []
 }
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('an upgrade of the package from 0.6.0', () => {
-  test('changes none of 200 lamps on two servers', { timeout: 900_000 }, async (t) => {
-    await buildPackages()
-    const { hosts } = new Lan(t, 2)
-    const systems = await Promise.all(
-      hosts.map((host, index) => startEarlierServer(t, host, index + 1)),
+describe.runIf(has('root', 'ip', 'mmdebstrap'))(
+  'an upgrade of the package from 0.6.0 and 0.7.2',
+  () => {
+    test(
+      'changes none of 200 lamps on two servers, nor does a restart under load',
+      { timeout: 900_000 },
+      async (t) => {
+        const releases = ['0.6', '0.7'] as const
+        await buildPackages(...releases)
+        const { hosts } = new Lan(t, 2)
+        const systems = await Promise.all(
+          hosts.map((host, index) => startEarlierServer(t, host, index + 1, releases[index]!)),
+        )
+        for (const system of systems) {
+          await expect
+            .poll(() => system.run('asterisk -rx "core show hints" | grep -c State:InUse'))
+            .toBe('200')
+        }
+        const watchers = await Promise.all(systems.map(watchLamps))
+
+        for (const system of systems) {
+          await system.run('apt-get install -y /srv/today.deb </dev/null')
+          await expect.poll(() => system.run('lampfield check --others 1')).toContain('all agree')
+          expect(await system.run('lampfield status || true')).toContain(version)
+          // A bridge withdraws what it takes for stale 5 s after its start.
+          await pass(7000)
+          const counts = watchers.map((changedLamps) => changedLamps().length)
+          expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([0, 0])
+        }
+
+        await restartUnderLoad(systems[0]!)
+        await pass(7000)
+
+        await systems[0]!.run('asterisk -rx "devstate change Custom:100 RINGING"')
+        for (const changedLamps of watchers) await expect.poll(changedLamps).toEqual(['100'])
+      },
     )
-    for (const system of systems) {
-      await expect
-        .poll(() => system.run('asterisk -rx "core show hints" | grep -c State:InUse'))
-        .toBe('200')
-    }
-    const watchers = await Promise.all(systems.map(watchLamps))
-
-    for (const system of systems) {
-      await system.run('apt-get install -y /srv/today.deb </dev/null')
-      await expect.poll(() => system.run('lampfield check --others 1')).toContain('all agree')
-      expect(await system.run('lampfield status || true')).toContain(version)
-      // A bridge withdraws what it takes for stale 5 s after its start.
-      await pass(7000)
-      const counts = watchers.map((changedLamps) => changedLamps().length)
-      expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([0, 0])
-    }
-
-    await systems[0]!.run('asterisk -rx "devstate change Custom:100 RINGING"')
-    for (const changedLamps of watchers) await expect.poll(changedLamps).toEqual(['100'])
-  })
-})
+  },
+)

@@ -76,7 +76,10 @@ function judge({ name }: Case, ours: Result, theirs: Result): Comparison {
     tradeOffs.some(
       (row) => row.cases.test(name) && row.measure === measure && ours[measure] <= row.upTo,
     )
-  const worse = measures.filter(
+  // A release that loses writes also saves the time and the bytes to deliver them.
+  const judged =
+    theirs.lost > 0 ? measures.filter((each) => each !== 'bytes' && each !== 'stopMs') : measures
+  const worse = judged.filter(
     (measure) => ours[measure] > bounds[measure](theirs[measure]) && !isAccepted(measure),
   )
   return { ours, theirs, worse }

@@ -9,4 +9,11 @@ interface TradeOff {
   readonly reason: string
 }
 
-export const tradeOffs: readonly TradeOff[] = []
+export const tradeOffs: readonly TradeOff[] = [
+  {
+    cases: /^start-new mesh-80ms idle/,
+    measure: 'bytes',
+    upTo: 700_000,
+    reason: 'New sites ask each other side by side, and so more often. They are ready sooner.',
+  },
+]

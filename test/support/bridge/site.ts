@@ -57,6 +57,7 @@ export class Server {
       latestDevices,
       entityId,
       channels,
+      log,
     })
     const asterisk = {
       ...this.settings.asterisk,

@@ -8,6 +8,7 @@ import type { Files } from '../../../src/asterisk/storage/files.ts'
 import type { Address, AsteriskSettings } from '../../../src/asterisk/settings.ts'
 import { dialplanFeatures } from '../../../src/asterisk/astdb/keys.ts'
 import type { Clock } from '../../../src/cluster/environment.ts'
+import { silentLog } from '../../../src/cluster/environment.ts'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { ScriptedAsterisk, type ScriptedOptions } from './scripted-asterisk.ts'
@@ -43,6 +44,13 @@ export class VirtualSite {
     options: ScriptedOptions = {},
   ) {
     this.server = server
+    // The node logs the problems of its bridge.
+    const into = (lines: string[]) => (text: string) => {
+      if (text.startsWith('asterisk: ')) lines.push(text)
+    }
+    Object.assign(server.options, {
+      log: { ...silentLog, warn: into(this.warnings), info: into(this.infos) },
+    })
     const host = '127.0.0.1'
     this.#settings = {
       mode: 'bridge',

@@ -181,7 +181,7 @@ describe.concurrent('a failure of Asterisk', () => {
     a.asterisk.kill()
     await until(() => a.warnings.length > 0)
     expect(a.warnings[0]).toMatch(
-      `Asterisk does not answer at 127.0.0.1:${a.asterisk.port}. To check its configuration, run "lampfield asterisk setup"`,
+      `Asterisk does not answer at 127.0.0.1:${a.asterisk.port}. Start Asterisk.`,
     )
     expect(a.bridge.status()).toMatchObject({
       connected: false,

@@ -37,6 +37,8 @@ describe('warnings of data loss', () => {
       execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=32k', 'tmpfs', disk])
       t.onTestFinished(() => void execFileSync('umount', [disk]))
 
+      // The check waits until the node has joined.
+      await cli(['check', '--data-dir', data])
       const command = [
         process.execPath,
         await bundle('src/cli/main.ts'),

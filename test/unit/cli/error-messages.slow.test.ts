@@ -19,6 +19,7 @@ import { cli, startNode, type CliResult } from '../../support/cli.ts'
 const directory = makeDirectory()
 const conf = join(directory, 'lampfield.conf')
 const served = await ServedNode.start('messages')
+await served.node.settled()
 afterAll(() => served[Symbol.asyncDispose]())
 
 const ask = (...args: string[]): Promise<CliResult> =>

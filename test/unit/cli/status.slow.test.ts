@@ -75,11 +75,12 @@ describe('status', () => {
     await expect.poll(() => status(here)).toMatchObject({ code: 0 })
   })
 
-  test('reports an unfinished sync and the problems of Asterisk', async () => {
+  test('reports an unfinished sync and the problems of Asterisk of an earlier release', async () => {
     await using pbx1 = await ServedNode.start('pbx1', [], {
       asterisk: () => ({ problems: ['Start Asterisk.'] }),
     })
     vi.spyOn(pbx1.node, 'hasJoined').mockReturnValue(false)
+    vi.spyOn(pbx1.node.monitor, 'conditions').mockReturnValue(undefined as never)
 
     expect(await status(pbx1.directory)).toMatchObject({
       code: 1,

@@ -9,7 +9,14 @@ import { startNode } from '../../support/cli.ts'
 import { freePort, makeDirectory } from '../../support/machine.ts'
 import { until } from '../../support/wait.ts'
 import { root } from '../../support/manual-pages.ts'
-import { commandsPage, httpPage, libraryPage, metricsPage, settingsPage } from './reference.ts'
+import {
+  alarmsPage,
+  commandsPage,
+  httpPage,
+  libraryPage,
+  metricsPage,
+  settingsPage,
+} from './reference.ts'
 
 const directory = makeDirectory()
 const expectPage = (name: string, text: string): Promise<void> =>
@@ -21,6 +28,8 @@ describe('the generated reference is up to date', () => {
   test('for commands', () => expectPage('commands.md', commandsPage()))
 
   test('for settings', () => expectPage('settings.md', settingsPage()))
+
+  test('for alarms', () => expectPage('alarms.md', alarmsPage()))
 
   test('for the library', () => expectPage('library.md', libraryPage()))
 

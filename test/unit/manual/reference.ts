@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path'
 import ts from 'typescript'
 import { rows } from '../../../src/cli/configuration/configuration.ts'
 import { commands, commonFlags } from '../../../src/cli/program.ts'
+import { conditionKinds, severities } from '../../../src/model/condition.ts'
 import { read } from '../../support/manual-pages.ts'
 
 const page = (title: string, ...parts: string[]): string =>
@@ -55,6 +56,36 @@ export function commandsPage(): string {
         ? ''
         : ['```sh', ...examples.map((example) => `lampfield ${example}`), '```'].join('\n'),
     ]),
+  )
+}
+
+export function alarmsPage(): string {
+  return page(
+    'Alarms',
+    wrap(`A node keeps one list of its conditions. \`lampfield status\`, \`lampfield check\`, the web UI, the metric
+      \`lampfield_condition\`, the hook \`on_alarm\` and the log all present that list.`),
+    table(
+      ['kind', 'severity', 'meaning', 'remedy'],
+      Object.entries(conditionKinds).map(([kind, { severity, meaning, remedy }]) => [
+        code(kind),
+        severity,
+        plain(meaning),
+        plain(remedy),
+      ]),
+    ),
+    '## Severities',
+    table(
+      ['severity', 'meaning', '`status` exits with', '`check` exits with'],
+      Object.entries(severities).map(([name, { meaning, failsCheck }]) => [
+        name,
+        meaning,
+        name === 'note' ? '0' : '1',
+        failsCheck ? '1' : '0',
+      ]),
+    ),
+    wrap(`\`lampfield_alarms\` counts only alarms. \`on_alarm\` runs for alarms, and for \`unheard\`. Three conditions are pending after a
+      start: \`joining\`, an Asterisk that has not responded yet, and a known server that has not been heard yet. One that was an alarm before the
+      restart is an alarm again once the node has joined.`),
   )
 }
 

@@ -1,6 +1,6 @@
 /** Whether a state goes from the restarted node to Asterisk and back. */
 import type { BridgeStatus } from '../../../asterisk/bridge.ts'
-import { withoutSetupAdvice } from '../../../asterisk/problems.ts'
+import { withoutAdvice } from '../../../asterisk/problems.ts'
 import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { ControlClient } from '../../../control/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
@@ -32,7 +32,7 @@ export async function verifyRoundTrip(
     return last.problems.length === 0 || (last.isRefused === true && Date.now() > refusalDeadline)
   }
   await pollUntil(isDecided, timeoutMs, signal)
-  return last.problems.map(withoutSetupAdvice)
+  return last.problems.map(withoutAdvice)
 }
 
 async function observe(client: ControlClient, settings: AsteriskSettings): Promise<Observation> {

@@ -2,6 +2,7 @@
  * Random histories that also draw the topology. Every tenth one runs without forwarding.
  * `npm run simulate -- --topologies` runs them.
  */
+import { every } from '../../../../src/cluster/environment.ts'
 import { RandomHistory, type Violation } from '../random-history.ts'
 import { runFaults } from './faults.ts'
 import type { Host } from './host.ts'
@@ -16,7 +17,7 @@ const healMs = 150_000
 /** The cluster must then stay right for this time. */
 const calmMs = 12_000
 
-/** Throws if invariant 1, 5, 8, 10, 14 or 15 does not hold. */
+/** Throws if invariant 1, 5, 8, 10, 14, 15, 20 or 21 does not hold. */
 export async function simulateTopology(seed: number, { isVerbose = false } = {}): Promise<void> {
   const history = new TopologyHistory(seed, { isVerbose })
   history.hub.isForwarding = seed % 10 !== 0
@@ -38,6 +39,7 @@ class TopologyHistory extends RandomHistory {
     await this.#converge()
     await this.#expectIdleSyncRate()
     await this.#expectAgreement()
+    await this.#expectHealthUnderLoad()
     await this.#expectQuickGossip()
     await this.#expectOneLeaderInSplitPair()
 
@@ -49,6 +51,7 @@ class TopologyHistory extends RandomHistory {
       .find((host) => host !== victim && host !== staller)
     await this.#expectDropAfterPowerFailure(victim, staller, restarter)
     if (restarter !== undefined) await this.#expectCompleteJoin(restarter)
+    await this.#expectAlarmUntilForgotten(victim)
   }
 
   /** The link of a site can come up last. */
@@ -176,6 +179,48 @@ class TopologyHistory extends RandomHistory {
     const [dissenter] = await this.#dissenters()
     if (dissenter === undefined) return
     this.fail(15, `all servers show the same, and the check of ${dissenter.name} does not agree`)
+  }
+
+  async #expectHealthUnderLoad(): Promise<void> {
+    const { hosts, active, current } = this.#topology
+    if (hosts.length > 12) return
+
+    // Without forwarding, a change takes a heartbeat for each hop. No real network is like that.
+    const writers = this.hub.isForwarding ? active : []
+    const endWrites = every(this.clock, 100, () => {
+      for (const host of writers) if (this.chance(0.5)) host.work()
+    })
+    await this.pass(500)
+    const [dissenter] = await this.#dissenters()
+    endWrites()
+    if (dissenter !== undefined) this.fail(20, `the check of ${dissenter.name} fails under load`)
+
+    for (const { name, openAlarms } of current) {
+      if (openAlarms.size > 0) this.fail(20, `${name} has the alarms ${[...openAlarms].join()}`)
+    }
+    await this.pass(5000)
+  }
+
+  async #expectAlarmUntilForgotten(victim: Host): Promise<void> {
+    const { hosts, current } = this.#topology
+    if (hosts.length > 12 || victim.partner !== undefined || victim.release !== undefined) return
+
+    const expectAlarm = async (isExpected: boolean): Promise<void> => {
+      const isWrong = ({ node, openAlarms }: Host): boolean =>
+        node.monitor
+          .conditions()
+          .some(({ kind, server }) => kind === 'server-dead' && server === victim.name) !==
+          isExpected || openAlarms.has(`server-dead ${victim.name}`) !== isExpected
+      const tookMs = await this.until(() => !current.some(isWrong), 100_000, 1000)
+      if (tookMs !== undefined) return
+      this.fail(
+        21,
+        `${current.find(isWrong)?.name} ${isExpected ? 'lacks' : 'keeps'} the alarm for ${victim.name}`,
+      )
+    }
+    await expectAlarm(true)
+    await current[0]?.node.forget(victim.name)
+    await expectAlarm(false)
   }
 
   /** The hosts whose check does not agree, or does not end. */

@@ -34,6 +34,8 @@ export class Host {
   state: 'running' | 'down' | 'paused' = 'down'
   /** The keys of the lamps that have gone out here, until the history takes them. */
   readonly lostLamps: string[] = []
+  /** The alarms that a hook has seen begin and not end, over all runs, as kind and server. */
+  readonly openAlarms = new Set<string>()
   readonly #history: RandomHistory
 
   constructor(history: RandomHistory, { name, entityId, peers, line, parent }: Place) {
@@ -93,6 +95,13 @@ export class Host {
     if (this.state !== 'down') this.#history.hub.host(this.name).run(() => void this.#publishLamp())
   }
 
+  /** Changes its lamp and a lasting value. */
+  work(): void {
+    this.changeLamp()
+    const newMessages = Math.floor(100 * this.#history.random())
+    void this.node.set('mwi', `${this.name}@default`, { newMessages, oldMessages: 0 })
+  }
+
   changeRole(): void {
     this.isStandby = !this.isStandby
     this.node.standBy(this.isStandby)
@@ -135,6 +144,12 @@ export class Host {
   #watch(node: Node): void {
     node.addEventListener('change', ({ detail: { key, after } }) => {
       if (after === undefined && this.release === undefined) this.lostLamps.push(key)
+    })
+    if (this.release !== undefined) return
+
+    node.monitorPlugins.observers.add(({ kind, server, severity }, phase) => {
+      if (phase === 'over') this.openAlarms.delete(`${kind} ${server}`)
+      else if (severity === 'alarm') this.openAlarms.add(`${kind} ${server}`)
     })
   }
 }

@@ -1,0 +1,34 @@
+/** Nodes up to release 0.7 have no list of conditions, and a command can query them with --node. */
+import type { Member, NodeInfo } from '../../control/schemas.ts'
+import {
+  conditionKinds,
+  type Condition,
+  type ConditionKind,
+  type Symptom,
+} from '../../model/condition.ts'
+
+export function conditionsOf07(node: NodeInfo, members: readonly Member[]): Condition[] {
+  return Array.from(symptomsOf(node, members), (symptom) => {
+    const { severity, remedy } = conditionKinds[symptom.kind]
+    return { subject: '', severity, entity: node.entity, server: node.name, remedy, ...symptom }
+  })
+}
+
+function* symptomsOf(node: NodeInfo, members: readonly Member[]): Generator<Symptom> {
+  if (node.joined === false) yield { kind: 'joining', message: conditionKinds.joining.meaning }
+
+  const dead = members.filter(({ status }) => status === 'dead').map(({ name }) => name)
+  for (const server of [...dead, ...(node.missing ?? [])]) {
+    const message = `${server} has crashed or is behind a network partition.`
+    yield { kind: 'server-dead', server, entity: '', message }
+  }
+
+  for (const { name, entity, alarms, alarmDetails = [] } of members) {
+    for (const [index, message] of alarms.entries()) {
+      // The earliest releases send only the sentences.
+      const kind = (alarmDetails[index]?.kind ?? 'alone') as ConditionKind
+      yield { kind, server: name, entity, message, remedy: '' }
+    }
+  }
+  for (const message of node.problems) yield { kind: 'asterisk', message, remedy: '' }
+}

@@ -1,0 +1,151 @@
+/**
+ * The health of a node is a list of conditions. Commands, the web UI, metrics, hooks and the log
+ * only present that list. Each kind is a row here, and a rule that finds it.
+ */
+import type { EntityId } from './entity-id.ts'
+
+/** What each severity means to the surfaces. `status` exits with 1 for all but a note. */
+export const severities = {
+  alarm: { failsCheck: true, meaning: 'Something is broken.' },
+  pending: {
+    failsCheck: true,
+    meaning:
+      'It is usual after a start or a reboot. If it lasts for 90 seconds, it becomes an alarm.',
+  },
+  maintenance: {
+    failsCheck: false,
+    meaning: 'States replicate, but an administrator has work to do.',
+  },
+  note: { failsCheck: false, meaning: 'It is worth knowing, and right in some clusters.' },
+} as const
+export type Severity = keyof typeof severities
+
+interface Row {
+  readonly severity: Severity
+  /** For the manual. */
+  readonly meaning: string
+  /** A rule that knows more gives a more exact one. */
+  readonly remedy: string
+}
+
+const alarm = (meaning: string, remedy: string): Row => ({ severity: 'alarm', meaning, remedy })
+const note = (meaning: string, remedy: string): Row => ({ severity: 'note', meaning, remedy })
+
+/** The kinds that the library also reports as `Alarm`s. Applications rely on this set. */
+const libraryKinds = {
+  alone: alarm(
+    'This server knows of others, and reaches none.',
+    'The message has the cause: a firewall, a wrong peer address, or another cluster key or name.',
+  ),
+  stalled: alarm(
+    'A connection opens, but no states arrive. A tunnel or router probably drops large packets.',
+    'Lower the MTU on both servers to that of the tunnel, or let the router clamp the MSS of TCP.',
+  ),
+  'partner-missing': alarm(
+    'One node of a standby pair has crashed or is unreachable.',
+    'Start its node, or repair the network. If it was decommissioned, run "lampfield forget" with its name.',
+  ),
+  'entity-conflict': alarm(
+    'Two running servers have the same entity ID, usually after cloning.',
+    'Give each server its own entity_id; if a data directory was copied, delete the copy.',
+  ),
+  open: alarm(
+    'This server listens on a public address without a cluster key.',
+    'Give the cluster a key with "lampfield invite", or set admit = known.',
+  ),
+  'not-kept': alarm(
+    'The data directory cannot be written, or has lost records.',
+    'Free some disk space, or check the disk.',
+  ),
+  'entry-limit': alarm(
+    'The cluster has too many entries, so new keys are refused or a server is ignored.',
+    'Delete keys that are no longer needed, or raise entries_max on all servers.',
+  ),
+  'clock-differs': alarm(
+    'The clocks of two servers differ by more than 5 seconds.',
+    'Set both by NTP.',
+  ),
+  'heartbeat-differs': alarm(
+    'Two servers have different values of heartbeat_ms.',
+    'Give all servers the same.',
+  ),
+  'channel-differs': alarm(
+    'Two servers have different reducers, or different latest patterns.',
+    'Configure both alike.',
+  ),
+  'value-refused': alarm(
+    'Another server publishes a value that this one does not accept.',
+    'Let all servers run the same version of the application.',
+  ),
+  unheard: note(
+    'No other server was discovered, so this one may be the only one.',
+    'If there is one elsewhere, configure its address: peer = pbx2.example.com',
+  ),
+}
+
+export const conditionKinds = {
+  'server-dead': alarm(
+    'A server has crashed or is behind a network partition. Its lamps are off on the other servers.',
+    'Start its node, or repair the network. If it was decommissioned, run "lampfield forget" with its name.',
+  ),
+  asterisk: alarm(
+    'The Asterisk of this server is stopped, refuses the node, or does not follow the cluster.',
+    'Run "lampfield asterisk status".',
+  ),
+  'remote-asterisk': alarm(
+    'The Asterisk of another server is stopped, and no partner has taken over. While that server boots, this is a note.',
+    'Start it, or run "lampfield asterisk status" there.',
+  ),
+  joining: alarm(
+    'This node has not finished its initial sync.',
+    'If that takes more than a minute, check the network to the other servers.',
+  ),
+  'reload-failed': alarm(
+    'The last reload was refused. The node runs with its earlier settings, and may not start again.',
+    'Correct it, and run "systemctl reload lampfield".',
+  ),
+  http: alarm(
+    'The setting http is on, but the node cannot serve that address.',
+    'Fix it, and run "systemctl reload lampfield".',
+  ),
+  ...libraryKinds,
+  'server-left': note(
+    'All other servers were stopped on purpose.',
+    'A server joins again when its node starts.',
+  ),
+  setup: {
+    severity: 'maintenance',
+    meaning:
+      'The configuration of Asterisk has changed, or is from an earlier release. Only commands that root runs on this server can see it.',
+    remedy: 'Run "lampfield asterisk setup".',
+  },
+} satisfies Readonly<Record<string, Row>>
+
+export type ConditionKind = keyof typeof conditionKinds
+export type LibraryKind = keyof typeof libraryKinds
+
+export interface Condition {
+  readonly kind: ConditionKind
+  /** Tells it from others of its kind. The message can change while it lasts, and this cannot. */
+  readonly subject: string
+  readonly severity: Severity
+  /** The server that it concerns, and its name. */
+  readonly entity: EntityId
+  readonly server: string
+  readonly message: string
+  /** Empty if the message contains it. */
+  readonly remedy: string
+}
+
+/** What a rule finds. Its row gives the severity and the remedy, and the server is the own one. */
+export type Symptom = Pick<Condition, 'kind' | 'message'> & Partial<Condition>
+
+export const isLibraryKind = (kind: ConditionKind): kind is LibraryKind => kind in libraryKinds
+
+export const sentenceOf = ({ kind, message, remedy }: Symptom): string =>
+  `${message} ${remedy ?? conditionKinds[kind].remedy}`.trimEnd()
+
+/** Several conditions can have the same words, such as the two links to one Asterisk. */
+export const sentencesOf = (symptoms: readonly Symptom[]): string[] => [
+  ...new Set(symptoms.map(sentenceOf)),
+]

@@ -1,0 +1,315 @@
+/** A real daemon is put into each condition, and all its surfaces must tell the same. */
+import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
+import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
+import { get, type IncomingMessage } from 'node:http'
+import { createServer, type AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { createNode, defineChannel, isFiniteNumber, type Node, type NodeOptions } from 'lampfield'
+import { describe, expect, test, type TestContext } from 'vitest'
+import { systemClock } from '../../../src/cluster/environment.ts'
+import { ControlClient, socketPath } from '../../../src/control/client/client.ts'
+import {
+  conditionKinds,
+  sentenceOf,
+  type Condition,
+  type ConditionKind,
+} from '../../../src/model/condition.ts'
+import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
+import { cli, startNode, type StartedNode } from '../../support/cli.ts'
+import { Lan } from '../../support/lan.ts'
+import { freePort, has, makeDirectory } from '../../support/machine.ts'
+import { until } from '../../support/wait.ts'
+
+const directory = makeDirectory()
+const entityId = '02:00:00:00:00:01'
+
+class Daemon {
+  readonly home = mkdtempSync(join(directory, 'home-'))
+  readonly data = join(this.home, 'data')
+  readonly client = new ControlClient(this.data)
+  node!: StartedNode
+  address = ''
+
+  constructor(
+    readonly t: TestContext,
+    readonly name = 'pbx1',
+  ) {
+    writeFileSync(join(this.home, 'hook'), `#!/bin/sh\necho "$@" >>${this.home}/runs\n`, {
+      mode: 0o755,
+    })
+    writeFileSync(join(this.home, 'runs'), '')
+  }
+
+  /** `settings` continue the section [general]. */
+  async start(settings = '', flags: string[] = [], host?: string): Promise<this> {
+    this.#configure(settings)
+    this.node = await startNode(
+      this.data,
+      ['--config', join(this.home, 'conf'), ...flags],
+      undefined,
+      host,
+    )
+    this.t.onTestFinished(async () => void (await this.node.stop('SIGKILL')))
+    this.address = (await this.client.node()).addresses[0]!
+    return this
+  }
+
+  reload(settings = ''): void {
+    this.#configure(settings)
+    this.node.process.kill('SIGHUP')
+  }
+
+  /** Starts it with a bridge, and returns its Asterisk. */
+  async startPbx(settings = ''): Promise<ScriptedAsterisk> {
+    const port = await freePort()
+    const asterisk = new ScriptedAsterisk(entityId, port)
+    await asterisk.start()
+    this.t.onTestFinished(() => asterisk.kill())
+    await this.start(
+      `${settings}\n[asterisk]\nmode = bridge\nsip_listen = ${port}\nasterisk = ${asterisk.port}`,
+    )
+    await until(async () => (await this.ask('asterisk status')).out.includes('in step'))
+    return asterisk
+  }
+
+  /** Another member, in this process. */
+  async addNode(options: NodeOptions = {}): Promise<Node> {
+    const node = createNode({
+      name: 'pbx2',
+      mdns: false,
+      listen: ['127.0.0.1:0'],
+      peers: [this.address],
+      ...options,
+    })
+    await node.start()
+    this.t.onTestFinished(() => node.stop())
+    return node
+  }
+
+  ask(line: string) {
+    return cli([...line.split(' '), '--data-dir', this.data])
+  }
+
+  runs(): string {
+    return readFileSync(join(this.home, 'runs'), 'utf8')
+  }
+
+  async metrics(): Promise<string> {
+    const [response] = await once(
+      get({ socketPath: socketPath(this.data), path: '/metrics' }),
+      'response',
+    )
+    return text(response as IncomingMessage)
+  }
+
+  /** What the web UI renders above its lamps. */
+  async banners(): Promise<string> {
+    const { Banners } = await import(
+      join(import.meta.dirname, '../../../src/control/page/banners.tsx')
+    )
+    const textOf = (part: any): string => {
+      if (Array.isArray(part)) return part.map(textOf).join('')
+      return part?.props === undefined ? String(part || '') : textOf(part.props.children)
+    }
+    return textOf(Banners({ live: { node: await this.client.node() } }))
+  }
+
+  async find(kind: string): Promise<Condition | undefined> {
+    return (await this.client.node()).conditions?.find((each) => each.kind === kind)
+  }
+
+  #configure(settings: string): void {
+    writeFileSync(
+      join(this.home, 'conf'),
+      `[hooks]\non_alarm = ${this.home}/hook\n[general]\nname = ${this.name}\n${settings}\n`,
+    )
+  }
+}
+
+/** Causes a condition, and returns what ends it. */
+type Cause = (daemon: Daemon) => Promise<() => unknown>
+
+const byNode =
+  (options: NodeOptions, settings = '', act = (_: Node): unknown => undefined): Cause =>
+  async (daemon) => {
+    await daemon.start(settings)
+    const node = await daemon.addNode(options)
+    await act(node)
+    return () => node.stop()
+  }
+
+/** A port that accepts connections, and is silent. */
+async function occupyPort(t: TestContext) {
+  const server = createServer((socket) => t.onTestFinished(() => void socket.destroy()))
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.onTestFinished(() => void server.close())
+  return { server, address: `127.0.0.1:${(server.address() as AddressInfo).port}` }
+}
+
+const causes: Partial<Record<ConditionKind, Cause>> = {
+  async 'server-dead'(daemon) {
+    await daemon.start()
+    const other = await new Daemon(daemon.t, 'pbx2').start(`peer = ${daemon.address}`)
+    await until(async () => (await daemon.ask('check --others 1')).code === 0)
+    await other.node.stop('SIGKILL')
+    await until(() => daemon.runs().includes('server-dead'))
+
+    await daemon.node.stop('SIGUSR2')
+    await daemon.start()
+    expect(await daemon.metrics()).toContain('lampfield_members{status="dead"} 1')
+    return () => daemon.ask('forget pbx2')
+  },
+
+  async asterisk(daemon) {
+    const asterisk = await daemon.startPbx()
+    asterisk.kill()
+    await until(async () => (await daemon.ask('asterisk status')).out.includes('Start Asterisk'))
+    return () => asterisk.start()
+  },
+
+  async 'remote-asterisk'(daemon) {
+    await daemon.start()
+    const asterisk = await new Daemon(daemon.t, 'pbx2').startPbx(`peer = ${daemon.address}`)
+    asterisk.kill()
+    return () => asterisk.start()
+  },
+
+  async joining(daemon) {
+    await daemon.start(`peer = ${(await occupyPort(daemon.t)).address}`)
+    return () => daemon.reload()
+  },
+
+  async 'reload-failed'(daemon) {
+    await daemon.start()
+    daemon.reload('loglevel = debug')
+    return () => daemon.reload()
+  },
+
+  async http(daemon) {
+    await daemon.start(`http = ${(await occupyPort(daemon.t)).address}`)
+    return () => daemon.reload('http = 127.0.0.1:0')
+  },
+
+  async alone(daemon) {
+    const { server, address } = await occupyPort(daemon.t)
+    server.close()
+    await daemon.start(`peer = ${address}`)
+    return () => daemon.addNode()
+  },
+
+  async 'partner-missing'(daemon) {
+    await daemon.start()
+    const settings = `entity_id = ${entityId}\npeer = ${daemon.address}`
+    const standby = await daemon.addNode({ entityId, name: 'standby' })
+    standby.standBy(true)
+    const active = await new Daemon(daemon.t, 'active').start(settings)
+    await until(() =>
+      standby.members().some(({ name, statusForMs }) => name === 'active' && statusForMs > 3000),
+    )
+    await active.node.stop('SIGKILL')
+    return () => active.start(settings)
+  },
+
+  async 'not-kept'(daemon) {
+    if (!has('root', 'mount')) daemon.t.skip()
+    mkdirSync(daemon.data)
+    execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=256k', 'tmpfs', daemon.data])
+    daemon.t.onTestFinished(() => void execFileSync('umount', [daemon.data]))
+    await daemon.start()
+
+    const filler = join(daemon.data, 'filler')
+    expect(() => appendFileSync(filler, Buffer.alloc(300_000))).toThrow('ENOSPC')
+    await until(async () => (await daemon.ask(`db put a b ${'x'.repeat(1000)}`)).code === 1)
+    return () => writeFileSync(filler, '')
+  },
+
+  async open(daemon) {
+    const [host] = new Lan(daemon.t, 1, () => '203.0.113.1/24').hosts
+    await daemon.start('', ['--listen', '203.0.113.1:0'], host)
+    return async () => {
+      await daemon.node.stop()
+      await daemon.start('admit = known', ['--listen', '203.0.113.1:0'], host)
+    }
+  },
+
+  async unheard(daemon) {
+    const { hosts } = new Lan(daemon.t, 2)
+    const flags = ['--mdns', 'yes', '--listen', '0.0.0.0:4001']
+    await daemon.start('', flags, hosts[0])
+    return () => new Daemon(daemon.t, 'pbx2').start('', flags, hosts[1])
+  },
+
+  async 'server-left'(daemon) {
+    await daemon.start()
+    const node = await daemon.addNode({ entityId })
+    await node.settled()
+    await node.stop()
+    return () => node.start()
+  },
+
+  'entity-conflict': byNode({ entityId }, `entity_id = ${entityId}`),
+  'clock-differs': byNode({ clock: { ...systemClock, wallMs: () => Date.now() + 600_000 } }),
+  'heartbeat-differs': byNode({ heartbeatMs: 900 }),
+  'channel-differs': byNode({ latestDevices: ['Custom:night'] }),
+  'entry-limit': byNode({}, 'entries_max = 1000', async (node) => {
+    for (let number = 0; number < 950; number += 1)
+      await node.set('device_state', `PJSIP/${number}`, 'INUSE')
+  }),
+  'value-refused': byNode(
+    { channels: [defineChannel({ name: 'shared_db', value: isFiniteNumber })] },
+    '',
+    (node) => node.set('shared_db' as string, 'desk/104', 5001),
+  ),
+}
+
+describe('invariant 21: all surfaces of a daemon', () => {
+  test('are tested here, but for conditions that need a tunnel or a real Asterisk', () => {
+    expect(Object.keys(conditionKinds).filter((kind) => !(kind in causes))).toEqual([
+      'stalled',
+      'setup',
+    ])
+  })
+
+  test.concurrent.for(Object.entries(causes))('report %s and its end', async ([kind, cause], t) => {
+    const { expect } = t
+    const daemon = new Daemon(t)
+    const end = await cause(daemon)
+
+    const severity = kind === 'joining' ? 'pending' : conditionKinds[kind as ConditionKind].severity
+    await expect.poll(() => daemon.find(kind)).toMatchObject({ severity })
+    if (kind !== 'joining') await until(async () => (await daemon.client.node()).joined === true)
+    const condition = (await daemon.find(kind))!
+    const { server } = condition
+    const sentence = sentenceOf(condition)
+    const [code, label] = severity === 'note' ? [0, 'note'] : [1, 'alarm']
+
+    // A dead server has a line of its own in a check, and a banner of its own.
+    const isDead = kind === 'server-dead'
+    const line = `${label}: ${sentence}`
+    expect(await daemon.ask('status')).toMatchObject({ code, out: expect.stringContaining(line) })
+    expect(await daemon.ask('check')).toMatchObject({
+      code,
+      out: expect.stringContaining(isDead ? 'has crashed' : line),
+    })
+    expect(await daemon.client.check()).toMatchObject({ agreed: code === 0 })
+    expect(await daemon.banners()).toContain(isDead ? `${server}: crashed` : sentence)
+    await expect.poll(() => daemon.node.log()).toContain(sentence)
+
+    const metrics = await daemon.metrics()
+    expect(metrics).toContain(`{kind="${kind}",severity="${severity}",server="${server}"} 1`)
+    expect(/^lampfield_alarms [1-9]/m.test(metrics)).toBe(severity === 'alarm')
+
+    const runsHook = severity === 'alarm' || kind === 'unheard'
+    await expect
+      .poll(() => daemon.runs().includes(`${kind} begun ${server} ${sentence}`))
+      .toBe(runsHook)
+
+    await end()
+    await expect.poll(() => daemon.find(kind)).toBeUndefined()
+    await expect.poll(() => daemon.runs().includes(`${kind} over ${server}`)).toBe(runsHook)
+    await expect.poll(() => daemon.ask('status')).toMatchObject({ code: 0 })
+    await expect.poll(() => daemon.metrics()).toContain('\nlampfield_alarms 0')
+  })
+})

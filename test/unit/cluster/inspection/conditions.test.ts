@@ -1,0 +1,171 @@
+/** When conditions begin and end, across restarts. */
+import type { MemberEvent, Node } from 'lampfield'
+import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { remoteProblems } from '../../../../src/asterisk/problems.ts'
+import { silentLog } from '../../../../src/cluster/environment.ts'
+import { VirtualSite } from '../../../support/bridge/virtual-site.ts'
+
+type Three = [VirtualServer, VirtualServer, VirtualServer]
+
+const conditionsOn = ({ node }: { readonly node: Node }): string[] =>
+  node.monitor.conditions().map(({ severity, kind, server }) => `${severity} ${kind} ${server}`)
+
+/** What `on_alarm` gets from the nodes that `watch` is called for. */
+function hook() {
+  const calls: string[] = []
+  const watch = (node: Node): void => {
+    node.monitorPlugins.observers.add(({ kind, server }, phase) =>
+      calls.push(`${kind} ${phase} ${server}`),
+    )
+  }
+  return { calls, watch }
+}
+
+async function startWithDeadServer() {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [a, b, dead] = (await cluster.add(3)) as Three
+  const { calls, watch } = hook()
+  watch(a.node)
+  await cluster.pass(3000)
+  dead.kill({ power: true })
+  await cluster.pass(5000)
+  return { cluster, a, b, dead, calls, watch }
+}
+
+describe('invariant 21: the alarm for a dead server', () => {
+  test('lasts for more than a day, and ends when it returns', async () => {
+    const { cluster, a, b, dead, calls } = await startWithDeadServer()
+    for (const { name } of [a, b]) cluster.hub.pause(name)
+    await cluster.pass(25 * 3_600_000)
+    for (const { name } of [a, b]) cluster.hub.resume(name)
+    await cluster.pass(5000)
+    expect(a.node.members()).toHaveLength(2)
+    expect(conditionsOn(a)).toEqual(['alarm server-dead server3'])
+
+    await dead.start()
+    await cluster.pass(3000)
+    expect(calls).toEqual(['server-dead begun server3', 'server-dead over server3'])
+  })
+
+  test('ends if it has returned while this node was down', async () => {
+    const { cluster, a, dead, calls, watch } = await startWithDeadServer()
+    await a.stop()
+    await dead.start()
+    await a.start({}, watch)
+    await cluster.pass(15_000)
+    expect(calls).toEqual(['server-dead begun server3', 'server-dead over server3'])
+  })
+
+  test.for([false, true])(
+    'ends with a member event when it is forgotten (restarts: %s)',
+    async (restarts) => {
+      const { cluster, a, b, calls, watch } = await startWithDeadServer()
+      for (const server of restarts ? [a, b] : []) {
+        await server.stop({ returnMs: 5000 })
+        await server.start({}, server === a ? watch : undefined)
+        await cluster.pass(2000)
+      }
+      expect(conditionsOn(a)).toEqual(['alarm server-dead server3'])
+
+      const events: MemberEvent[] = []
+      for (const { node } of [a, b])
+        node.addEventListener('member', ({ detail }) => events.push(detail))
+      await b.node.forget('server3')
+      await cluster.pass(3000)
+      const event = { name: 'server3', from: 'dead', to: 'left' }
+      expect(events).toMatchObject([event, event])
+      expect(calls.at(-1)).toBe('server-dead over server3')
+    },
+  )
+})
+
+describe('invariant 20: there is no alarm', () => {
+  test('for a clone that has been given its own entity ID', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [original, clone] = (await cluster.add(2, { entityId: entityIdOf(1) })) as Three
+    clone.node.standBy(true)
+    await cluster.pass(5000)
+
+    await clone.stop({ returnMs: 5000 })
+    Object.assign(clone.options, { entityId: entityIdOf(2) })
+    await clone.start()
+    await cluster.pass(10_000)
+    expect([original, clone].flatMap(conditionsOn)).toEqual([])
+  })
+
+  test('for a latest pattern that is written twice', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    await cluster.add(1, { latestDevices: ['Custom:night*'] })
+    await cluster.add(1, { latestDevices: ['Custom:night*', 'Custom:night*'] })
+    await cluster.pass(3000)
+    expect(cluster.servers.flatMap(conditionsOn)).toEqual([])
+  })
+})
+
+describe('the log', () => {
+  test('says "joined the cluster" only when the node has met another one', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const lines: string[] = []
+    await cluster.add(1, { log: { ...silentLog, info: (line) => void lines.push(line) } })
+    await cluster.pass(10_000)
+    expect(lines.join()).not.toContain('joined')
+
+    await cluster.add(1)
+    await cluster.pass(1000)
+    expect(lines.join()).toContain('server1 joined the cluster')
+  })
+})
+
+describe('a server and a standby pair, with their bridges', () => {
+  async function startSites() {
+    const cluster = new VirtualCluster({ seed: 1 })
+    await cluster.add(1)
+    await cluster.add(2, { entityId: entityIdOf(2) })
+    for (const server of cluster.servers) await server.stop()
+
+    const { calls, watch } = hook()
+    const start = async (site: VirtualSite): Promise<void> => {
+      await site.startNode(watch)
+      const { node, bridge } = site
+      node.monitorPlugins.rules.add(() => remoteProblems(node))
+      await cluster.pass(500)
+      node.introduce(() => bridge!.facts())
+    }
+    const [single, active, standby] = cluster.servers.map((server) => new VirtualSite(server))
+    for (const site of [single!, active!]) await site.asterisk.start()
+    for (const site of [single!, active!, standby!]) await start(site)
+    await cluster.pass(100_000)
+    return { cluster, single: single!, active: active!, standby: standby!, start, calls }
+  }
+
+  test('raise nothing in planned restarts, or in a reboot', async () => {
+    const { cluster, single, active, standby, start, calls } = await startSites()
+    for (const site of [single, active, standby]) {
+      await site.stopNode({ returns: true })
+      await cluster.pass(2000)
+      await start(site)
+      await cluster.pass(10_000)
+    }
+
+    single.asterisk.kill()
+    await single.stopNode()
+    await start(single)
+    await cluster.pass(60_000)
+    expect(conditionsOn(active)).toEqual(['note remote-asterisk server1'])
+    await single.asterisk.start()
+    await cluster.pass(60_000)
+    expect(calls).toEqual([])
+  })
+
+  test('name a stopped Asterisk until its partner takes over', async () => {
+    const { cluster, single, active, standby } = await startSites()
+    active.asterisk.kill()
+    await cluster.pass(10_000)
+    expect(conditionsOn(single)).toContain('alarm remote-asterisk server2')
+
+    await standby.asterisk.start()
+    await cluster.pass(10_000)
+    expect([single, active, standby].flatMap(conditionsOn)).toEqual([])
+  })
+})
