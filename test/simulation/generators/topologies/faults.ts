@@ -54,7 +54,7 @@ const ofServer: Record<string, (target: Target) => End | Promise<End>> = {
 
   crash({ history, host }) {
     host.kill({ power: history.chance(0.6) })
-    if (history.chance(0.2) && host.partner === undefined) host.server.disk.clear()
+    if (history.chance(0.2) && host.partner === undefined) host.loseDisk()
     return () => host.start()
   },
 

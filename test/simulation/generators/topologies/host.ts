@@ -90,6 +90,12 @@ export class Host {
     this.server.kill(options)
   }
 
+  /** Its next run cannot know which alarms had begun. */
+  loseDisk(): void {
+    this.server.disk.clear()
+    this.openAlarms.clear()
+  }
+
   changeLamp(): void {
     this.lamp = this.lamp === 'INUSE' ? 'RINGING' : 'INUSE'
     if (this.state !== 'down') this.#history.hub.host(this.name).run(() => void this.#publishLamp())
