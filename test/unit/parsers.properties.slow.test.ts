@@ -13,6 +13,7 @@ import { clusterKeyText, readClusterKeys } from '../../src/cli/configuration/clu
 import { readConfiguration } from '../../src/cli/configuration/configuration.ts'
 import { Draft } from '../../src/cli/files/draft.ts'
 import { readRows } from '../../src/cli/import/formats.ts'
+import { readPhoneBook } from '../../src/cli/import/phone-book.ts'
 import { lineOf, readInvitation } from '../../src/cli/join/invitation.ts'
 import { readAsteriskConf } from '../../src/cli/setup/inspect/asterisk-conf.ts'
 import { UndecodableError } from '../../src/cluster/feed/codec.ts'
@@ -195,6 +196,14 @@ const parsers: Record<string, Parser> = {
       '[\n{"key": "a/1", "value": "x\\n", "expiresAt": 1955901600000}\n]',
       '/a/1     : x\n1 results found.\n',
     ],
+  },
+  'phone books': {
+    parse: (input) => {
+      const rows: unknown[] = []
+      readPhoneBook(input.toString(), { numbers: 'Number', names: '1' }, (row) => rows.push(row))
+      return rows
+    },
+    samples: ['Title\nName;Number\n"Smith, Jo";+49 (0)30 555-0101 ::: 030/5550102\n'],
   },
   'console commands': {
     async parse(input) {

@@ -4,7 +4,16 @@ import type { Progress } from '../../control/schemas.ts'
 import { invalid } from '../../model/error.ts'
 import { csvOf } from '../import/csv.ts'
 import { familyHint, readImportFile } from '../import/import-file.ts'
-import { counted, expiryColumn, table, warn, type Output, type Terminal } from '../terminal.ts'
+import type { Columns } from '../import/phone-book.ts'
+import {
+  counted,
+  expiryColumn,
+  shellWord,
+  table,
+  warn,
+  type Output,
+  type Terminal,
+} from '../terminal.ts'
 import { alias, query, type Call, type Command } from './command.ts'
 import { forOption, ttlOf } from './duration.ts'
 
@@ -76,16 +85,19 @@ export const valueCommands: readonly Command[] = [
   {
     usage: 'db import <file> [family]',
     summary: 'Import shared values from a file',
-    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The file - is standard input. Without --replace, other keys stay as they are.',
+    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The family selects keys, or is added to them if none has one. For the phone book of another system, choose its columns by heading or position. The file - is standard input. Without --replace, other keys stay as they are.',
     options: {
       '--replace':
         'also delete the keys of the family that the file lacks, and write only differences',
       '--encoding <name>': 'the encoding of the file, such as windows-1250 (default: detect it)',
+      '--number-columns <list>': 'the columns of a phone book whose numbers become the keys',
+      '--name-columns <list>': 'the columns of a phone book that are joined into the value',
     },
     examples: [
       'db import values.csv',
       'db import values.csv desk',
       'db import --replace phone-book.csv cidname',
+      'db import phonebook.csv cidname --number-columns 2 --name-columns 1',
     ],
     run: importValues,
   },
@@ -101,7 +113,7 @@ async function exportValues({ client, args: [family], terminal }: Call): Promise
   const keys = (await client.values()).map(({ key }) => key)
   const isFileName = /\.\w+$/.test(family)
   const hint = isFileName
-    ? `: to write a file, run "lampfield db export > ${family}"`
+    ? `: to write a file, run "lampfield db export > ${shellWord(family)}"`
     : familyHint(family, keys)
   warn(terminal, `there is no family ${family}${hint}`)
 }
@@ -118,9 +130,15 @@ async function importValues({
     throw invalid('--replace needs a family, as in "lampfield db import --replace FILE cidname"')
   }
 
-  const values = await readImportFile(
+  const { values, skipped } = await readImportFile(
     path,
-    { family, replaces, encoding: options['encoding'] },
+    {
+      family,
+      replaces,
+      encoding: options['encoding'],
+      columns: chosenColumns(family, options),
+      phoneBookCommand: phoneBookCommand(path, family, options),
+    },
     terminal,
   )
   const {
@@ -138,11 +156,36 @@ async function importValues({
     stdout.write(`deleted ${counted(deleted, 'value')}\n`)
     stdout.write(`kept ${counted(unchanged, 'unchanged value')}\n`)
   }
+  for (const [lacking, rows] of Object.entries(skipped)) {
+    if (rows > 0) stdout.write(`skipped ${counted(rows, 'row')} without a ${lacking}\n`)
+  }
   if (expired > 0) stdout.write(`skipped ${counted(expired, 'expired value')}\n`)
   if (forwardings > 0) {
     const reason = 'the family CF can be set only in Asterisk'
     stdout.write(`skipped ${counted(forwardings, 'call forwarding')}: ${reason}\n`)
   }
+}
+
+function chosenColumns(family: string | undefined, options: Call['options']): Columns | undefined {
+  const { numberColumns: numbers, nameColumns: names } = options
+  if (numbers === undefined && names === undefined) return undefined
+  if (numbers && names && family) return { numbers, names }
+
+  throw invalid('a phone book needs --number-columns, --name-columns and a family, such as cidname')
+}
+
+/** Repeats the other options, so that the suggested command writes to the same node. */
+function phoneBookCommand(
+  path: string,
+  family: string | undefined,
+  options: Call['options'],
+): string {
+  const columns = { numberColumns: 'COLUMNS', nameColumns: 'COLUMNS' }
+  const flags = Object.entries({ ...options, ...columns }).flatMap(([name, value]) => {
+    const flag = `--${name.replaceAll(/[A-Z]/g, '-$&').toLowerCase()}`
+    return typeof value === 'string' ? [flag, value] : [flag]
+  })
+  return `lampfield db import ${[path, family ?? 'cidname', ...flags].map(shellWord).join(' ')}`
 }
 
 /** Resolves with whether the family had a value. */

@@ -37,7 +37,7 @@ export function readListing(lines: readonly string[], firstLine: number, onRow: 
       found += 1
     } else if (stated !== undefined) {
       const fault = `Asterisk found ${stated} results, but the listing has ${found}: ${remedy}`
-      if (Number(stated) !== found) onRow({ line, fault, isWarning: true })
+      if (Number(stated) !== found) onRow({ line, fault, severity: 'incomplete' })
       found = 0
     } else if (text.trim() !== '' && !text.includes('*CLI>')) {
       const fault = 'this is not a line of "database show": write /family/key : value, or remove it'
@@ -48,7 +48,7 @@ export function readListing(lines: readonly string[], firstLine: number, onRow: 
   if (found > 0) {
     const line = firstLine + lines.findLastIndex(isListedValue)
     const fault = `the listing ends without "results found", so it may be cut off: ${remedy}`
-    onRow({ line, fault, isWarning: true })
+    onRow({ line, fault, severity: 'incomplete' })
   }
 }
 

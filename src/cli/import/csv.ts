@@ -1,7 +1,7 @@
 /** Reads and writes shared values as CSV, also after a spreadsheet has saved the file. */
 import { CsvError, parse } from 'csv-parse/sync'
 import type { DatabaseValue } from '../../control/schemas.ts'
-import { fieldOf, rowOf, type Fault, type Field, type Row, type RowHandler } from './row.ts'
+import { fieldOf, rowOf, type Fault, type Field, type RowHandler } from './row.ts'
 
 /** In English, German, French and Spanish. */
 const truthValue = 'true|false|wahr|falsch|vrai|faux|verdadero|falso'
@@ -26,7 +26,7 @@ const guards: readonly (readonly [add: RegExp, remove: RegExp])[] = [
 
 const guarded = (text: string): string =>
   guards.reduce((result, [add]) => result.replace(add, "'"), text)
-const unguarded = (cell: string): string =>
+export const unguarded = (cell: string): string =>
   guards.reduceRight((result, [, remove]) => result.replace(remove, ''), cell)
 
 /** With a byte-order mark, without which Excel does not read UTF-8. */
@@ -47,7 +47,7 @@ const tooLong = `this row has more than ${rowMaxBytes / 1e6} MB: shorten it, or 
 
 /** The header and the rows are parsed alike. */
 const dialect = { record_delimiter: '\n', trim: true, relax_column_count: true, relax_quotes: true }
-const delimiters = [',', ';', '\t', '|']
+export const delimiters = [',', ';', '\t', '|']
 
 /** A quoted title of a column can have line breaks. */
 const headerMaxLines = 10
@@ -98,15 +98,38 @@ export function readCsv(
     })
   }
 
+  const used = fields.flatMap((field, at) => (field === undefined ? [] : [at]))
+  const syntaxFault = readRecords(lines, firstLine, delimiter, ({ line, cells }) => {
+    if (line === firstLine) return
+
+    const fault = cellsFault(cells, fields.length, used)
+    onRow(fault === undefined ? rowOf(line, fields, cells.map(unguarded)) : { line, fault })
+  })
+  if (syntaxFault !== undefined) onRow(syntaxFault)
+}
+
+export interface CsvRecord {
+  /** The line on which it begins. */
+  readonly line: number
+  readonly cells: readonly string[]
+}
+
+/** Reads the records that are not empty. Returns the error at which it has stopped, if any. */
+export function readRecords(
+  lines: readonly string[],
+  firstLine: number,
+  delimiter: string,
+  onRecord: (record: CsvRecord) => void,
+): Fault | undefined {
   // The limit of the parser does not count separators and spaces.
   const long = lines.findIndex(({ length }) => length > rowMaxBytes)
-  if (long >= 0) return onRow({ line: firstLine + long, fault: tooLong })
+  if (long >= 0) return { line: firstLine + long, fault: tooLong }
 
   let line = firstLine
-  const onRecord = (record: string[]): null => {
+  const onParsed = (record: string[]): null => {
     // Spaces are also dropped inside quotation marks, which a spreadsheet sets around some cells.
     const cells = record.map((cell) => cell.trim())
-    if (line > firstLine && cells.some(Boolean)) onRow(csvRow(line, fields, cells))
+    if (cells.some(Boolean)) onRecord({ line, cells })
 
     line += record.join('').split('\n').length
     return null
@@ -117,30 +140,34 @@ export function readCsv(
       ...dialect,
       delimiter,
       max_record_size: rowMaxBytes,
-      on_record: onRecord,
+      on_record: onParsed,
     })
+    return undefined
   } catch (error) {
     if (!(error instanceof CsvError)) throw error
-    if (error.code === 'CSV_MAX_RECORD_SIZE') return onRow({ line, fault: tooLong })
-    onRow({
+    if (error.code === 'CSV_MAX_RECORD_SIZE') return { line, fault: tooLong }
+    return {
       line,
       fault:
         'the quotation marks do not match: put them around the whole cell, and write each one inside it twice',
-    })
+    }
   }
 }
 
-function csvRow(line: number, fields: Header['fields'], cells: readonly string[]): Row | Fault {
-  if (cells.slice(fields.length).some(Boolean)) {
+/** States what is wrong with a row of a table of this width. `used` has the indexes that matter. */
+export function cellsFault(
+  cells: readonly string[],
+  width: number,
+  used: readonly number[],
+): string | undefined {
+  if (cells.slice(width).some(Boolean)) {
     const remedy = 'put a value that contains the separator in quotation marks'
-    return { line, fault: `there are more cells than in the header: ${remedy}` }
+    return `there are more cells than in the header: ${remedy}`
   }
 
-  const rounded = cells.find((cell, at) => fields[at] !== undefined && roundedNumber.test(cell))
-  if (rounded !== undefined) {
-    const remedy = 'format the column as text, and enter the number again'
-    return { line, fault: `a spreadsheet has rounded this number to ${rounded}: ${remedy}` }
-  }
+  const rounded = cells.find((cell, at) => used.includes(at) && roundedNumber.test(cell))
+  if (rounded === undefined) return undefined
 
-  return rowOf(line, fields, cells.map(unguarded))
+  const remedy = 'format the column as text, and enter the number again'
+  return `a spreadsheet has rounded this number to ${rounded}: ${remedy}`
 }

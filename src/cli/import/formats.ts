@@ -2,32 +2,48 @@
 import { beginsListing, isListedValue, readListing } from './asterisk-listing.ts'
 import { headerAt, readCsv } from './csv.ts'
 import { readJson } from './json.ts'
-import type { RowHandler } from './row.ts'
+import { titleMaxLines, type RowHandler } from './row.ts'
 
 const beginsJson = /^\s*(\[\s*([{\]]|$)|\{)/
 
-/** A CSV header or the beginning of JSON is among this many lines, not counting empty ones. */
-const titleMaxLines = 100
+interface Format {
+  /** The index of its first line. Lines above it are a title. */
+  readonly at: number
+  readonly read: (lines: readonly string[], firstLine: number, onRow: RowHandler) => void
+}
 
-/** Reads any of the formats. Lines above its beginning are a title. */
-export function readRows(text: string, onRow: RowHandler): void {
+/** Reads any of the formats. Returns how many lines at the top belong to none. */
+export function readRows(text: string, onRow: RowHandler): number {
   const lines = text.split('\n')
-  let titleLines = 0
-  for (const [at, line] of lines.entries()) {
-    if (beginsJson.test(line)) return readJson(lines.slice(at).join('\n'), at + 1, onRow)
-
-    const header = isListedValue(line) ? undefined : headerAt(lines, at)
-    if (header !== undefined) return readCsv(lines.slice(at), at + 1, header, onRow)
-
-    if (line.trim() !== '') titleLines += 1
-    if (titleLines === titleMaxLines) break
+  const format = formatOf(lines)
+  if (format !== undefined) {
+    format.read(lines.slice(format.at), format.at + 1, onRow)
+    return format.at
   }
-
-  const first = lines.findIndex(beginsListing)
-  if (first >= 0) return readListing(lines.slice(first), first + 1, onRow)
 
   const reason = text.trim() === '' ? 'the file is empty' : 'the format is unknown'
   const formats =
     'CSV below the header key,value, the output of "lampfield db show --json", or that of "database show" in Asterisk'
   onRow({ line: 1, fault: `${reason}: give ${formats}` })
+  return lines.length
+}
+
+function formatOf(lines: readonly string[]): Format | undefined {
+  let titleLines = 0
+  for (const [at, line] of lines.entries()) {
+    if (beginsJson.test(line)) {
+      return { at, read: (body, firstLine, onRow) => readJson(body.join('\n'), firstLine, onRow) }
+    }
+
+    const header = isListedValue(line) ? undefined : headerAt(lines, at)
+    if (header !== undefined) {
+      return { at, read: (body, firstLine, onRow) => readCsv(body, firstLine, header, onRow) }
+    }
+
+    if (line.trim() !== '') titleLines += 1
+    if (titleLines === titleMaxLines) break
+  }
+
+  const at = lines.findIndex(beginsListing)
+  return at < 0 ? undefined : { at, read: readListing }
 }

@@ -1,44 +1,66 @@
 /** Reads the file of `db import`, and checks all of it before the node gets any value. */
 import { createReadStream } from 'node:fs'
-import { importFault, importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
+import { importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../control/schemas.ts'
 import { readTextStream, type TextFile } from '../../control/text-file.ts'
-import { LampfieldError } from '../../model/error.ts'
 import { counted, warn, type Terminal } from '../terminal.ts'
 import { readRows } from './formats.ts'
-import type { Fault, Row } from './row.ts'
+import { columnsOf, readPhoneBook, type Columns, type Skipped } from './phone-book.ts'
+import { printable, refusal, type Fault } from './row.ts'
+import { Selection } from './selection.ts'
 
 /** A file with more errors mostly has the same one on each line. */
 const faultsShown = 10
 
+/** The export of Outlook has some 90 columns. */
+const columnsShown = 200
+
 interface ImportOptions {
-  /** Only the values of this family are read. */
+  /** Only the values of this family are read. Keys take it if the file has no families. */
   readonly family: string | undefined
   readonly encoding: string | undefined
   /** Whether values that the file lacks will be deleted. */
   readonly replaces: boolean
+  /** With these, the file is read as a phone book. */
+  readonly columns: Columns | undefined
+  /** The command to suggest for a phone book whose columns are not chosen right. */
+  readonly phoneBookCommand: string
 }
 
 /** Returns the values of a file, or throws `file-invalid`. The path `-` is standard input. */
 export async function readImportFile(
   path: string,
-  { family, encoding, replaces }: ImportOptions,
+  { family, encoding, replaces, columns, phoneBookCommand }: ImportOptions,
   terminal: Terminal,
-): Promise<DatabaseValue[]> {
+): Promise<{ values: DatabaseValue[]; skipped: Skipped }> {
   const name = path === '-' ? 'standard input' : path
   const stream = path === '-' ? terminal.stdin : createReadStream(path)
   const file = await readTextStream(stream, name, importLimits, encoding)
   warnOfEncoding(name, file, terminal)
 
-  const { values, faults } = readValues(name, file.text, family)
+  const selection = new Selection(name, family)
+  let skipped = { number: 0, name: 0 }
+  let unknownLines = Number.POSITIVE_INFINITY
+  if (columns === undefined) unknownLines = readRows(file.text, (row) => selection.addRow(row))
+  else skipped = readPhoneBook(file.text, columns, (row) => selection.addContact(row))
+  const { values, faults } = selection.finish()
+
   const lacksFamily = family !== undefined && values.length === 0
-  const refusing = replaces || lacksFamily ? faults : faults.filter(({ isWarning }) => !isWarning)
-  if (refusing.length > 0) throw refusal(...faultLines(name, refusing))
+  const errors = faults.filter(
+    ({ severity }) =>
+      lacksFamily || severity === undefined || (replaces && severity === 'incomplete'),
+  )
+  if (errors.length > 0 || lacksFamily) {
+    const wanted =
+      columns === undefined ? `value of the family ${family}` : 'row with a number and a name'
+    const reasons =
+      errors.length > 0 ? faultLines(name, errors, 'error') : [`${name} has no ${wanted}`]
+    const hint = values.length === 0 ? columnsHint(file.text, unknownLines, phoneBookCommand) : []
+    throw refusal(...reasons, ...hint)
+  }
 
-  if (lacksFamily) throw refusal(`${name} has no value of the family ${family}`)
-
-  for (const line of faultLines(name, faults)) warn(terminal, line)
-  return values
+  for (const line of faultLines(name, faults, 'warning')) warn(terminal, line)
+  return { values, skipped }
 }
 
 /** Returns the end of a message about a missing family, if these keys have it in another case. */
@@ -62,76 +84,25 @@ function warnOfEncoding(name: string, file: TextFile, terminal: Terminal): void 
 }
 
 /**
- * Returns the values of a family, each key once, and the errors of the file. Throws at the first
- * value beyond a limit.
+ * Lists the columns of a table that begins in the lines of no known format. It can go on below
+ * them, because a contact's note such as `Tel/Fax: 030` looks like a listing of Asterisk.
  */
-function readValues(
-  name: string,
-  text: string,
-  family: string | undefined,
-): { values: DatabaseValue[]; faults: Fault[] } {
-  const byKey = new Map<string, Row>()
-  const faults: Fault[] = []
-  let requestBytes = JSON.stringify({ values: [] }).length
+function columnsHint(text: string, unknownLines: number, command: string): string[] {
+  const record = columnsOf(text)
+  if (record === undefined || record.line > unknownLines) return []
 
-  const add = (row: Row): void => {
-    const { line, ...value } = row
-    byKey.set(row.key, row)
-    requestBytes += Buffer.byteLength(`${JSON.stringify(value)},`)
-
-    if (byKey.size > importLimits.values) {
-      throw refusal(
-        `${name}:${line}: there are more than ${counted(importLimits.values, 'value')}: split the file`,
-      )
-    }
-    if (requestBytes > importLimits.requestBytes) {
-      const limit = `${importLimits.requestBytes / 1e6} MB`
-      throw refusal(`${name}:${line}: the values take more than ${limit} as JSON: split the file`)
-    }
-  }
-
-  readRows(text, (row) => {
-    if ('fault' in row) {
-      faults.push(row)
-    } else if (isInFamily(row.key, family)) {
-      const first = byKey.get(row.key) ?? row
-      if (first === row) add(row)
-
-      const fault = importFault(row) ?? conflictOf(first, row)
-      if (fault !== undefined) faults.push({ line: row.line, fault })
-    } else if (!row.key.includes('/')) {
-      const fault =
-        `the key has no family, and the argument ${family} only selects keys: ` +
-        `write ${family}/${printable(row.key)}, or add a column "family"`
-      faults.push({ line: row.line, fault, isWarning: true })
-    } else if (isInFamily(loosely(row.key), loosely(family ?? ''))) {
-      const fault = `the key ${printable(row.key)} is not in the family ${family}, because case and spaces matter: correct or remove it`
-      faults.push({ line: row.line, fault, isWarning: true })
-    }
-  })
-
-  return { values: Array.from(byKey.values(), ({ line, ...value }) => value), faults }
+  return [
+    `line ${record.line} has these columns:`,
+    ...record.cells
+      .slice(0, columnsShown)
+      .map((cell, at) => `${String(at + 1).padStart(4)}  ${printable(cell)}`),
+    'to import a phone book, choose its columns by position or heading, with commas between several:',
+    `  ${command}`,
+  ]
 }
 
-const loosely = (name: string): string => name.toLowerCase().replaceAll(/[\s\p{Cf}]/gu, '')
-
-function conflictOf(first: Row, later: Row): string | undefined {
-  if (first.value === later.value && first.expiresAt === later.expiresAt) return undefined
-  return `line ${first.line} has the same key with another value: remove one of them`
-}
-
-function faultLines(name: string, faults: readonly Fault[]): string[] {
+function faultLines(name: string, faults: readonly Fault[], noun: 'error' | 'warning'): string[] {
   const lines = faults.slice(0, faultsShown).map(({ line, fault }) => `${name}:${line}: ${fault}`)
   const hidden = faults.length - lines.length
-  return hidden === 0 ? lines : [...lines, `and ${counted(hidden, 'more error')}`]
+  return hidden === 0 ? lines : [...lines, `and ${counted(hidden, `more ${noun}`)}`]
 }
-
-/** Text from a file must not send control sequences to the terminal. */
-const printable = (text: string): string =>
-  text
-    .replaceAll(/[\s\p{Cc}]+/gu, ' ')
-    .trim()
-    .slice(0, 100)
-
-const refusal = (...reasons: readonly string[]): LampfieldError =>
-  new LampfieldError('file-invalid', [...reasons, 'nothing was imported'].join('\n'))

@@ -1,5 +1,6 @@
 /** What the readers of all formats return, and the named fields that CSV and JSON share. */
 import type { DatabaseValue } from '../../control/schemas.ts'
+import { LampfieldError } from '../../model/error.ts'
 
 /** A value of a file. Lines count from 1. */
 export interface Row extends DatabaseValue {
@@ -11,14 +12,27 @@ export interface Fault {
   /** What is wrong, and the remedy. */
   readonly fault: string
   /**
-   * Whether it only suggests that values are missing. An import then warns, but a replacement is
-   * refused, because it would delete them.
+   * Default: an error, which refuses the file. A `warning` is only printed. So is `incomplete`,
+   * which suggests that values are missing, but it refuses a replacement, which would delete them.
    */
-  readonly isWarning?: boolean
+  readonly severity?: 'warning' | 'incomplete'
 }
 
 /** Receives each row as soon as it is parsed. It throws to stop the reader. */
 export type RowHandler = (row: Row | Fault) => void
+
+/** A CSV header or the beginning of JSON is among this many lines. */
+export const titleMaxLines = 100
+
+/** Text from a file must not send control sequences to the terminal, or reorder its line. */
+export const printable = (text: string): string =>
+  text
+    .replaceAll(/[\s\p{Cc}\p{Bidi_Control}]+/gu, ' ')
+    .trim()
+    .slice(0, 100)
+
+export const refusal = (...reasons: readonly string[]): LampfieldError =>
+  new LampfieldError('file-invalid', [...reasons, 'nothing was imported'].join('\n'))
 
 export type Field = 'family' | 'key' | 'value' | 'expires'
 

@@ -178,7 +178,7 @@ describe('db import', () => {
     ['[\n{"key": "a/1", "value": "x"},', 2, 'closing ] is missing'],
     ['/a/1 : x\nsecond line\n', 2, 'not a line of "database show"'],
     ['a/1 : x\n/a/2 : y\n', 1, 'not a line of "database show"'],
-    ['a/1,x\n', 1, 'the header key,value'],
+    ['a/1 x\n', 1, 'the header key,value'],
     ['', 1, 'empty'],
   ])('refuses the whole file with the line of the error (%#)', async (content, line, reason) => {
     const { code, out, err } = await imports(content)

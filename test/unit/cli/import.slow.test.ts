@@ -119,13 +119,48 @@ describe('db import of an oversized file', () => {
 
 describe('db import of one family', () => {
   test.for([
-    ['key,value\n555,Jo\n', 2],
-    ['key,value\n555,Jo\ncidname/556,Al\n', 0],
-  ] as const)('reports a key without a family, with its line (%#)', async ([content, code]) => {
-    expect(await imports(content, 'cidname')).toMatchObject({
-      code,
-      err: expect.stringMatching(/:2: the key has no family.* cidname\/555/),
-    })
+    ['key,value\n555,Jo\n', 'cidname'],
+    ['key,value\n555,Jo\n', '/cidname/', '--replace'],
+    ['[{"key": "555", "value": "Jo"}]', 'cidname'],
+  ])('adds it to the keys of a file without families (%#)', async ([content, ...args]) => {
+    expect(await imports(content!, ...args)).toMatchObject({ code: 0, err: '' })
+    expect(shared()).toEqual({ 'cidname/555': 'Jo' })
+  })
+
+  test('skips a row without a key, with a warning', async () => {
+    const { err } = await imports('key,value\n555,Jo\n,Al\n', 'cidname')
+    expect(err).toContain(':3: the key is missing')
+    expect(shared()).toEqual({ 'cidname/555': 'Jo' })
+  })
+
+  test.for([
+    ['key,value\n555,Jo\n030/556,Al\n', 2, {}],
+    ['key,value\n555,Jo\ncidname/556,Al\n', 0, { 'cidname/556': 'Al' }],
+  ] as const)(
+    'reports a key without a family among others (%#)',
+    async ([content, code, values]) => {
+      expect(await imports(content, 'cidname')).toMatchObject({
+        code,
+        err: expect.stringMatching(/:2: the key has no family.* cidname\/555/),
+      })
+      expect(shared()).toEqual(values)
+    },
+  )
+})
+
+describe('db import of a number that only looks right', () => {
+  test.for([
+    ['cidname/\u202d555\u202c', 'Jo', /:2: the key has the invisible character U\+202D/],
+    ['cidname/1', '\u200e555', /:2: .* value has the invisible character U\+200E/],
+    ['cidname/030 555-1', 'Jo', /:2: .* write 0305551/],
+  ] as const)('warns, and stores it as it is written (%#)', async ([key, value, warning]) => {
+    const { err } = await imports(`key,value\n${key},${value}\n`, 'cidname', '--replace')
+    expect(err).toMatch(warning)
+    expect(shared()).toEqual({ [key]: value })
+  })
+
+  test('does not warn of a date, or of the marks in a name', async () => {
+    expect((await imports('key,value\nholiday/2031-12-24,\u200fדן\n')).err).toBe('')
   })
 })
 

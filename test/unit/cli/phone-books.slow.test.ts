@@ -1,0 +1,172 @@
+/** `db import` reads the phone books that other systems export. */
+import { execFileSync } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { cli, type CliResult } from '../../support/cli.ts'
+import { makeDirectory } from '../../support/machine.ts'
+import { example } from '../../support/manual-pages.ts'
+import { ServedNode } from '../../support/served-node.ts'
+
+const file = join(makeDirectory(), "Jo's $book.csv")
+let served: ServedNode
+beforeEach(async () => void (served = await ServedNode.start('alpha')))
+afterEach(() => served[Symbol.asyncDispose]())
+
+const shared = (): Record<string, string> => Object.fromEntries(served.node.snapshot('shared_db'))
+
+function imports(content: string, ...args: string[]): Promise<CliResult> {
+  writeFileSync(file, content)
+  return cli(['db', 'import', file, ...args, '--data-dir', served.directory])
+}
+
+const choosing = (numbers: string, names: string): string[] => [
+  'cidname',
+  `--number-columns=${numbers}`,
+  `--name-columns=${names}`,
+]
+const byHeading = choosing('Number', 'Name')
+
+/** The arguments that a shell passes to each `lampfield` of a script. */
+function commandsIn(script: string): string[][] {
+  const stub = String.raw`lampfield() { printf '%s\t' "$@"; echo; }`
+  const lines = execFileSync('sh', ['-c', `${stub}\n${script}`], { encoding: 'utf8' })
+  return lines
+    .trim()
+    .split('\t\n')
+    .map((line) => line.split('\t'))
+}
+
+const books = {
+  'phonebook.csv': `"Ann Example";"0305550101";"11"
+"Ann Example";"+491715550102";""
+"Bo Müller";"0305550103";""
+`,
+  'google.csv': `First Name,Middle Name,Last Name,Phonetic First Name,Phonetic Middle Name,Phonetic Last Name,Name Prefix,Name Suffix,Nickname,File As,Organization Name,Organization Title,Organization Department,Birthday,Notes,Photo,Labels,Phone 1 - Label,Phone 1 - Value,Phone 2 - Label,Phone 2 - Value
+Ann,,Example,,,,,,,,,,,,"Office, 2nd floor
+Tel/Fax: ask",,Work ::: * myContacts,Work,030 5550101 ::: +49 171 5550102,,
+Bo,,Müller,,,,,,,,,,,,,,* myContacts,Home,030 5550103,Work,030-5550103
+`,
+  'outlook.csv': `\ufeffFirst Name,Middle Name,Last Name,Title,Suffix,Nickname,Given Yomi,Surname Yomi,E-mail Address,E-mail 2 Address,E-mail 3 Address,Home Phone,Home Phone 2,Business Phone,Business Phone 2,Mobile Phone,Car Phone\r
+Ann,,Example,,,,,,ann@example.com,,,,,(030) 5550101,,+49 (171) 5550102,,\r
+Bo,,Müller,,,,,,,,,030/5550103,,,,,,\r
+`,
+}
+
+describe.for(Object.entries(books))('the export %s', ([name, content]) => {
+  test('is imported by the command of the manual', async () => {
+    const commands = commandsIn(example('values.md', '--number-columns'))
+    const args = commands.find((words) => words.includes(name))!.slice(3)
+
+    expect(await imports(content, ...args)).toEqual({
+      code: 0,
+      out: 'imported 3 values\n',
+      err: '',
+    })
+    expect(shared()).toEqual({
+      'cidname/0305550101': 'Ann Example',
+      'cidname/+491715550102': 'Ann Example',
+      'cidname/0305550103': 'Bo Müller',
+    })
+  })
+
+  test('is refused without the options, with a list of its columns', async () => {
+    expect(await imports(content, 'cidname')).toMatchObject({
+      code: 2,
+      err: expect.stringMatching(/ 2 {2}(0305550101|Middle Name)\n[^]* --number-columns/),
+    })
+    expect(shared()).toEqual({})
+  })
+})
+
+describe('a cell of numbers', () => {
+  test.for([
+    ['+49 (0)30 555 01-01', '+49305550101'],
+    ['030 / 555 0101', '0305550101'],
+    ['01.99.00.12.34', '0199001234'],
+    ['\u202d(202)\u00a0555\u20110101\u202c', '2025550101'],
+    ["'007", '007'],
+    ['*97', '*97'],
+    ['101\n102', '101', '102'],
+    ['030/5550101, 030/5550102', '0305550101', '0305550102'],
+    ['030 5550101 / 030 5550102', '0305550101', '0305550102'],
+  ])('%j gives the keys that a caller ID matches', async ([cell, ...numbers]) => {
+    expect((await imports(`Name;Number\nJo;"${cell}"\n`, ...byHeading)).err).toBe('')
+    expect(Object.keys(shared())).toEqual(numbers.map((number) => `cidname/${number}`))
+  })
+
+  test.for([
+    '555-0101 ext. 2',
+    '0305550101,104',
+    '030 5550101/02',
+    '0305550101 0305550102',
+    '5550101.0',
+    '#######',
+  ])('%j is skipped with a warning', async (cell) => {
+    const { err } = await imports(`Name;Number\nAl;1\nJo;${cell}\n`, ...byHeading)
+    expect(err).toContain(`:3: "${cell}" is not a phone number`)
+    expect(shared()).toEqual({ 'cidname/1': 'Al' })
+  })
+})
+
+describe('db import of a phone book', () => {
+  test.for([
+    ['Smith, Jo;555\n', '2', '1'],
+    ['Name;Number\nSmith, Jo;555\n', '2', '1'],
+    ['Staff, by name\n\nNAME\t number\n"Smith,\nJo"\t555\n', 'Number', 'Name'],
+    ['Last, First;Tel;Tel\nSmith, Jo;;555\n', 'Tel', 'Last, First'],
+    ['First;Middle;Last;Tel\nJo;;Smith,;555\n', '4', 'Last, Middle, 1'],
+  ] as const)('finds the columns of %j', async ([content, numbers, names]) => {
+    await imports(content, ...choosing(numbers, names))
+    expect(shared()).toEqual({ 'cidname/555': 'Smith, Jo' })
+  })
+
+  test('counts the rows without a number or a name', async () => {
+    const { out } = await imports('Name;Number\nAl;1\nBo;\nCy\n;\n;2\n', ...byHeading)
+    expect(out).toBe(
+      'imported 1 value\nskipped 2 rows without a number\nskipped 1 row without a name\n',
+    )
+  })
+
+  test('replaces a family although contacts share a number or have none', async () => {
+    await served.node.set('shared_db', 'cidname/9', 'Ed')
+    const { err } = await imports(
+      'Name;Number\nAl;55 5\nBo;555\nCy;n/a\n',
+      ...byHeading,
+      '--replace',
+    )
+    expect(err).toContain(':3: 555 is also on line 2, and keeps the name "Al"')
+    expect(shared()).toEqual({ 'cidname/555': 'Al' })
+  })
+
+  test('suggests a command that runs in a shell, on the same node', async () => {
+    const { err } = await imports('Name;Number\nJo;555\n', 'my book', '--replace')
+    const [command] = /lampfield db import .*/.exec(err)!
+    const [args] = commandsIn(command.replace('COLUMNS', 'Number').replace('COLUMNS', 'Name'))
+
+    await cli(args!)
+    expect(shared()).toEqual({ 'my book/555': 'Jo' })
+  })
+
+  test.for([
+    ['a/1,x\n', [], /:1: .* the header key,value/],
+    ['\x1b[2JName;Number\n', [], / 1 {2}\[2JName\n/],
+    ['Name;Tel\nJo;555\n', byHeading, /no column "Number"\n[^]* 2 {2}Tel\n/],
+    ['Jo;555\n', choosing('3', '0'), /no column "3" or "0"/],
+    ['Jo;555\n', choosing('1', '2'), /"Jo" is not a phone number[^]* 2 {2}555\n/],
+    ['Name;Number\nJo;\n', byHeading, /no row with a number and a name/],
+    ['Name;Number\nAl;1\nJo;4,93012E+11\n', byHeading, /:3: a spreadsheet has rounded/],
+    ['Number,Name\n1,Al\n2,Smith, Jo\n', byHeading, /:3: there are more cells/],
+    ['"Al";"1"\n"Jo";"55', choosing('2', '1'), /:2: the quotation marks/],
+    ['', byHeading, /has no columns/],
+    ['Jo;555\n', byHeading.slice(1), /needs .* a family/],
+    ['Jo;555\n', byHeading.slice(0, 2), /needs .* --name-columns/],
+  ] as const)('is refused with the reason (%#)', async ([content, args, reason]) => {
+    expect(await imports(content, ...args)).toEqual({
+      code: 2,
+      out: '',
+      err: expect.stringMatching(reason),
+    })
+    expect(shared()).toEqual({})
+  })
+})
