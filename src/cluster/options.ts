@@ -10,6 +10,7 @@ import {
   checkedOptions,
   assertKind,
   strings,
+  warnOnce,
   type Kind,
   type Kinds,
 } from '../model/arguments.ts'
@@ -80,7 +81,8 @@ export interface NodeOptions {
   /**
    * The cluster key: 32 bytes, or 64 hexadecimal digits. Only nodes with the same key can connect.
    * To replace a key while the cluster runs, give several: the first one is used to connect with
-   * others, and all are accepted. Default: everyone on the network can join.
+   * others, and all are accepted. Default: everyone on the network can join. An explicit
+   * `undefined`, such as a missing environment variable, causes a process warning; `[]` does not.
    */
   readonly clusterKey?: Uint8Array | string | readonly (Uint8Array | string)[] | undefined
   /**
@@ -186,6 +188,13 @@ export function readOptions(given: NodeOptions): Settings {
   const options = checkedOptions('createNode', given, kinds)
   // A secret that was not found must not open the cluster.
   if (given.clusterKey === null) assertKind('the option clusterKey of createNode', null, aKey)
+  if ('clusterKey' in given && given.clusterKey === undefined) {
+    warnOnce(
+      'the option clusterKey of createNode is undefined, so hosts can join without a key: ' +
+        'give the key, or [] for an open cluster',
+    )
+  }
+
   const {
     cluster = 'lampfield',
     name = hostname(),
@@ -258,7 +267,7 @@ function readChannels(options: NodeOptions): Map<string, OpenChannel> {
     const channel = typeof reference === 'string' ? builtIn(reference, latestDevices) : reference
     if (open.has(channel.name)) throw invalid(`the channel ${channel.name} is given twice`)
 
-    const isOwnPersistent = typeof reference !== 'string' && channel.persistent !== undefined
+    const isOwnPersistent = typeof reference !== 'string' && Boolean(channel.persistent)
     const hasStore = dataDirectory !== undefined || storage !== undefined
     if (isOwnPersistent && !hasStore) {
       process.emitWarning(

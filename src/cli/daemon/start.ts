@@ -153,7 +153,7 @@ class Service {
       listen: general.listen,
       peers: general.peer,
       mdns: general.mdns,
-      clusterKey: general.keyFile,
+      clusterKey: general.keyFile ?? [],
       admit: general.admit,
       heartbeatMs: general.heartbeatMs,
       entriesMax: general.entriesMax,

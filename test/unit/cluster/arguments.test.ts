@@ -25,6 +25,24 @@ async function startNode(options: object = {}): Promise<any> {
 }
 
 describe('the arguments of the library', () => {
+  test('cause a warning for a cluster key that is undefined, but not for one left out', () => {
+    const warnings = collectWarnings()
+    createNode({})
+    createNode({ clusterKey: [] })
+    expect(warnings).toEqual([])
+
+    createNode({ clusterKey: process.env['NO_SUCH_SECRET'] })
+    expect(warnings).toEqual([expect.stringContaining('clusterKey of createNode is undefined')])
+  })
+
+  test('cause no warning for persistent: false without a data directory', () => {
+    const warnings = collectWarnings()
+    createNode({
+      channels: [defineChannel({ name: 'calls', value: isFiniteNumber, persistent: false })],
+    })
+    expect(warnings).toEqual([])
+  })
+
   test('cause one warning for an unknown option, with the nearest name', async () => {
     const warnings = collectWarnings()
     createNode({ key: 'secret', peer: [], dataDir: 'data', mDNS: false, colour: 'red' })
