@@ -82,10 +82,13 @@ export class TypedEventTarget<Events extends object> {
    */
   protected emit<Name extends keyof Events & string>(name: Name, detail: Events[Name]): void {
     for (const registration of this.#registrations.get(name) ?? []) {
-      const { listener, once, channel } = registration
+      const { listener, once, channel, removed } = registration
       if (channel !== undefined && (detail as { readonly channel?: string }).channel !== channel) {
         continue
       }
+      // An earlier listener of this event can have removed it.
+      if (removed.signal.aborted) continue
+
       if (once) this.#remove(name, (other) => other === registration)
       try {
         listener({ type: name, detail })

@@ -1,0 +1,24 @@
+/** The listeners of a node behave like those of an `EventTarget`. */
+import { VirtualCluster } from 'lampfield/testing'
+import { describe, expect, test, vi } from 'vitest'
+
+describe('a listener', () => {
+  test.for(['aborted', 'removed'])('is not called once an earlier one has %s it', async (how) => {
+    const [server] = await new VirtualCluster({ seed: 1 }).add(1)
+    const { node } = server!
+    const controller = new AbortController()
+    const second = vi.fn()
+    const third = vi.fn()
+    node.addEventListener('change', () => {
+      if (how === 'aborted') controller.abort()
+      else node.removeEventListener('change', second)
+    })
+    node.addEventListener('change', second, { signal: controller.signal })
+    node.addEventListener('change', third)
+
+    await node.set('device_state', 'PJSIP/100', 'INUSE')
+
+    expect(second).not.toHaveBeenCalled()
+    expect(third).toHaveBeenCalledOnce()
+  })
+})
