@@ -37,7 +37,12 @@ Server.prototype.listen = function (this: Server) {
   return this
 }
 
+const runnerHandlers = process.listeners('SIGTERM')
+
 afterEach(async () => {
+  for (const handler of process.listeners('SIGTERM')) {
+    if (!runnerHandlers.includes(handler)) process.off('SIGTERM', handler)
+  }
   for (const server of servers.splice(0)) server.close().closeAllConnections()
   await Promise.all(nodes.splice(0).map((node) => node.stop()))
 })
@@ -82,6 +87,23 @@ describe('the example', () => {
 
     for (const socket of sockets) socket.close()
     await expect.poll(() => nodes[0]!.list('online').length).toBe(150)
+  })
+
+  test('presence survives a socket that closes after its node has stopped', async () => {
+    const emit = vi.spyOn(WebSocket.prototype, 'emit')
+    vi.resetModules()
+    await import('./presence.ts')
+    const socket = new WebSocket(`${await serverUrl()}/ann`)
+    await once(socket, 'message')
+    await nodes[0]!.stop()
+
+    emit.mockClear()
+    socket.close()
+
+    // Both ends emit `close`.
+    await expect.poll(() => emit.mock.results.length).toBe(2)
+    expect(emit.mock.results.map(({ type }) => type)).toEqual(['return', 'return'])
+    emit.mockRestore()
   })
 
   test('flags stores 200 flags', async () => {

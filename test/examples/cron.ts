@@ -8,7 +8,11 @@ const runs = defineChannel({ name: 'runs', value: isFiniteNumber, lasting: true 
 const node = createNode({ cluster: 'reports', channels: [runs] })
 await node.start()
 
-for (;;) {
+// A job in progress is finished first.
+const stopping = new AbortController()
+process.once('SIGTERM', () => stopping.abort())
+
+while (!stopping.signal.aborted) {
   await setTimeout(100)
   const now = Date.now()
   const isLeader = node.leader(runs, { servers: 3 })?.status === 'self'
@@ -18,3 +22,4 @@ for (;;) {
   await node.settled()
   console.log(`report at ${now}`)
 }
+await node.stop()

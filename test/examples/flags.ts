@@ -17,7 +17,7 @@ await node.start()
 // The flags can have changed while this server was away.
 await node.settled()
 
-createServer((request, response) => {
+const server = createServer((request, response) => {
   const flag = request.url!.slice(1)
   const change = { PUT: true, DELETE: false }[request.method!]
   const changed = change === undefined ? Promise.resolve() : node.set(flags, flag, change)
@@ -26,3 +26,6 @@ createServer((request, response) => {
     (error: Error) => response.writeHead(400).end(error.message),
   )
 }).listen(8080)
+
+// Requests in progress still need the node.
+process.once('SIGTERM', () => server.close(() => void node.stop()))

@@ -17,6 +17,9 @@ server.on('connection', (socket, { url = '' }) => {
   node.set(online, user, (node.own(online, user) ?? 0) + 1).catch(() => socket.close())
   socket.on('error', console.error)
   socket.on('close', () => {
+    // A socket can close after the node has stopped.
+    if (node.status !== 'running') return
+
     const left = (node.own(online, user) ?? 0) - 1
     void (left > 0 ? node.set(online, user, left) : node.unset(online, user))
   })
@@ -35,3 +38,9 @@ function broadcast(): void {
   const users = JSON.stringify(node.list(online).map(({ key }) => key))
   for (const socket of server.clients) socket.send(users)
 }
+
+process.once('SIGTERM', () => {
+  server.close()
+  for (const socket of server.clients) socket.terminate()
+  void node.stop()
+})

@@ -7,9 +7,12 @@ const node = createNode({ cluster: 'rooms', channels: [free] })
 await node.start()
 await node.set(free, 'places', 10)
 
-createServer((request, response) => {
+const server = createServer((request, response) => {
   const own = node.own(free, 'places')!
   const isBooking = request.method === 'POST'
   if (isBooking && own > 0) void node.set(free, 'places', own - 1)
   response.end(isBooking && own === 0 ? 'no place is free here' : String(node.get(free, 'places')))
 }).listen(8080)
+
+// Requests in progress still need the node.
+process.once('SIGTERM', () => server.close(() => void node.stop()))

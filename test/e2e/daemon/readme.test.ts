@@ -169,9 +169,10 @@ lampfield get PJSIP/100 --node http://127.0.0.1:8090 --token-file /etc/lampfield
     writeFileSync(join(scratch, 'count.mjs'), example('README.md', 'createNode'))
     const output = run(`node .artifacts/readme/count.mjs >/mnt/log &
 until grep -qx 1 /mnt/log; do sleep 0.2; done
-node .artifacts/readme/count.mjs >/dev/null &
-until grep -qx 2 /mnt/log; do sleep 0.2; done
+node .artifacts/readme/count.mjs >/mnt/second &
+until grep -qx 2 /mnt/log && grep -qx 2 /mnt/second; do sleep 0.2; done
 kill $!
+wait $! || exit
 until tail -1 /mnt/log | grep -qx 1; do sleep 0.2; done
 cat /mnt/log`)
     expect(output).toMatch(/^1\n2\n[^]*1\n$/)

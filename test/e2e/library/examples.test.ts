@@ -1,6 +1,6 @@
 /**
  * The programs of test/examples, each on three servers that find each other, of which one is
- * killed.
+ * killed. At the end, another one is stopped with SIGTERM.
  */
 import { execFileSync, spawn, type ChildProcess } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
@@ -39,6 +39,12 @@ class Program {
 
   kill(): void {
     this.#process.kill('SIGKILL')
+  }
+
+  async expectCleanStop(): Promise<void> {
+    this.#process.kill('SIGTERM')
+    await expect.poll(() => this.#process.exitCode ?? this.#process.signalCode).not.toBeNull()
+    expect(this.#process.exitCode, 'the exit code after SIGTERM').toBe(0)
   }
 
   /** Sends a request from the host itself. Undefined while its server does not run. */
@@ -106,6 +112,7 @@ describe('the examples on three servers', () => {
     await expect.poll(ann.shown).toBe('ann,bob,joe')
     second.close()
     await expect.poll(ann.shown).toBe('ann,joe')
+    await a.expectCleanStop()
   })
 
   test('flags outlive their server, and reach one that was down', async (context) => {
@@ -123,6 +130,7 @@ describe('the examples on three servers', () => {
     await expect.poll(() => a.request('checkout')).toBeDefined()
     expect(a.request('checkout')).toBe('false')
     expect(a.request('%0A'.repeat(600), 'PUT')).toContain('at most 512 bytes')
+    await a.expectCleanStop()
   })
 
   test('cron runs its job on one server, with failover', async (context) => {
@@ -141,6 +149,7 @@ describe('the examples on three servers', () => {
     // No run was too early, whichever server did it, also while the first one came back.
     const times = servers.flatMap(timesOf).sort((a, b) => a - b)
     expect(times.filter((time, index) => index > 0 && time < times[index - 1]! + 1000)).toEqual([])
+    await second!.expectCleanStop()
   })
 
   test('slots adds up the live servers', async (context) => {
@@ -153,5 +162,6 @@ describe('the examples on three servers', () => {
     for (let place = 0; place < 6; place += 1) b.request('', 'POST')
     expect(b.request('', 'POST')).toBe('no place is free here')
     await expect.poll(() => a.request('')).toBe('10')
+    await a.expectCleanStop()
   })
 })
