@@ -1,7 +1,7 @@
 /**
- * The bridge of 0.6.0 wrote the files in `bridge-0.6` before a planned restart. Its phone 100 was
- * in use, and had two messages. Another server had the phone 200 in use, and had turned on night
- * mode and the DND of 104.
+ * The bridge of each release wrote the files in its `bridge-*` before a planned restart. Its phone
+ * 100 was in use, and had two messages. Another server had the phone 200 in use, and had turned on
+ * night mode and the DND of 104.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,11 +9,11 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import { VirtualCluster } from '../../src/testing/virtual-cluster.ts'
 import { VirtualSite } from '../support/bridge/virtual-site.ts'
 
-const directory = join(import.meta.dirname, 'bridge-0.6')
-const read = (name: string): string => readFileSync(join(directory, name), 'utf8')
 const lastRecordOf = (journal: string): { time: number } => JSON.parse(journal.split('\t').at(-1)!)
 
-describe('a bridge that starts with the journals of 0.6.0', () => {
+describe.for(['0.6', '0.7'])('a bridge that starts with the journals of %s', (release) => {
+  const directory = join(import.meta.dirname, `bridge-${release}`)
+  const read = (name: string): string => readFileSync(join(directory, name), 'utf8')
   let site: VirtualSite
   let stateAtStart: string | undefined
 
@@ -57,7 +57,7 @@ describe('a bridge that starts with the journals of 0.6.0', () => {
       expect(site.node.explain(channel, key).entries).toMatchObject([{ time }])
     })
 
-    test('is saved with the field names of 0.6.0', () => {
+    test('is saved with the field names of that release', () => {
       expect(lastRecordOf(site.disk.get(file)!)).toEqual({ held, told: [], time })
     })
   })

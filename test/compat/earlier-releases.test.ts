@@ -87,7 +87,12 @@ const of01 = {
 }
 
 /** When each release wrote its data. */
-const writtenAt = { '0.4': 1798285510000, '0.5': 1798440688244, '0.6': 1798568797984 }
+const writtenAt = {
+  '0.4': 1798285510000,
+  '0.5': 1798440688244,
+  '0.6': 1798568797984,
+  '0.7': 1798656427596,
+}
 
 /** Starts a node with such data, so many hours after a time. */
 async function startedAfter(
@@ -235,19 +240,44 @@ describe('stored data', () => {
     }
   })
 
-  test.for(['0.4', '0.5', '0.6'] as const)('of %s keeps its expiry times', async (release) => {
-    const data = dataOf(release)
-    await (await startedAfter(writtenAt[release], 7, data)).stop()
-    await using node = await startedAfter(writtenAt[release], 9, data)
-    await expect
-      .poll(() => keysOf(node))
-      .toEqual(['Custom:door', 'Custom:night', 'desk/1', 'desk/2'])
+  test('of 0.7 is read, with the lasting values and expiry times of other servers', async () => {
+    const [own, absent] = ['02:11:22:33:44:71', '02:11:22:33:44:72']
+    const data = dataOf('0.7')
+    for (const hours of [1, 2]) {
+      await using node = await startedAfter(writtenAt['0.7'], hours, data)
+      expect(node.entity).toBe(own)
+      expect(entriesOf(node)).toEqual({
+        'Custom:night': ['INUSE', 1798656424543, absent],
+        'Custom:door': ['RINGING', 1798656424514, own],
+        'Custom:job': ['INUSE', 1798656424519, own],
+        '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798656424549, absent],
+        '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798656424522, own],
+        'desk/2': ['retained', 1798656424552, absent],
+        'visitor/2': ['garage', 1798656424555, absent],
+        'desk/1': ['own ü', 1798656424528, own],
+        'visitor/1': ['lobby', 1798656424532, own],
+      })
+      expect(node.explain('shared_db', 'visitor/2').expiresAt).toBe(1798685224555)
+    }
   })
+
+  test.for(['0.4', '0.5', '0.6', '0.7'] as const)(
+    'of %s keeps its expiry times',
+    async (release) => {
+      const data = dataOf(release)
+      await (await startedAfter(writtenAt[release], 7, data)).stop()
+      await using node = await startedAfter(writtenAt[release], 9, data)
+      await expect
+        .poll(() => keysOf(node))
+        .toEqual(['Custom:door', 'Custom:night', 'desk/1', 'desk/2'])
+    },
+  )
 
   test.for([
     ['0.4', ['visitor/1']],
     ['0.5', ['visitor/1', 'visitor/2']],
     ['0.6', ['visitor/1', 'visitor/2']],
+    ['0.7', ['visitor/1', 'visitor/2']],
   ] as const)(
     'of %s keeps its deletions when a server returns that missed them',
     async ([release, visitors]) => {

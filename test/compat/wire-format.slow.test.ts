@@ -1,10 +1,16 @@
-/** Whatever today's encoder accepts, the decoder of release 0.6.0 reads right. */
+/** Whatever today's encoder accepts, the decoders of earlier releases read right. */
 import { describe, expect, test } from 'vitest'
 import * as today from '../../src/cluster/feed/messages.ts'
 import { bundleRevision } from '../support/bundle.ts'
-import { revisions } from '../support/releases.ts'
+import { revisions, type Release } from '../support/releases.ts'
 
-const earlier = await import(await bundleRevision(revisions['0.6'], 'cluster/feed/messages'))
+const codecsOf = async (release: Release): Promise<any> =>
+  import(await bundleRevision(revisions[release], 'cluster/feed/messages'))
+
+const releases: [Release, codecs: any, unknownFields: string[]][] = [
+  ['0.6', await codecsOf('0.6'), ['stage']],
+  ['0.7', await codecsOf('0.7'), []],
+]
 
 const message = today.Message.decode(new Uint8Array(32))
 
@@ -50,19 +56,24 @@ describe.for(Object.entries(samples))('%s', ([name, [first, appended]]) => {
     expect(Object.keys(decoded)).toEqual(Object.keys({ ...first, ...appended }))
   })
 
-  test('is refused or read right by release 0.6.0, with each combination of absent fields', () => {
-    for (let mask = 0; mask < 2 ** fields.length; mask += 1) {
-      const present = fields.filter((_, index) => (mask >> index) & 1)
-      const value: any = { ...first, ...Object.fromEntries(present) }
-      const hasGap = present.some((field, index) => field !== fields[index])
-      if (hasGap) {
-        expect(() => codec.encode(value)).toThrow(/must have \w+ too/)
-        continue
-      }
+  test.for(releases)(
+    'is refused or read right by release %s, with each combination of absent fields',
+    ([, earlier, unknown]) => {
+      for (let mask = 0; mask < 2 ** fields.length; mask += 1) {
+        const present = fields.filter((_, index) => (mask >> index) & 1)
+        const value: any = { ...first, ...Object.fromEntries(present) }
+        const hasGap = present.some((field, index) => field !== fields[index])
+        if (hasGap) {
+          expect(() => codec.encode(value)).toThrow(/must have \w+ too/)
+          continue
+        }
 
-      const { stage, ...known } = value
-      expect(earlier[name].decode(codec.encode(value))).toEqual(known)
-      expect(codec.decode(earlier[name].encode(value))).toEqual(known)
-    }
-  })
+        const known = Object.fromEntries(
+          Object.entries(value).filter(([field]) => !unknown.includes(field)),
+        )
+        expect(earlier[name].decode(codec.encode(value))).toEqual(known)
+        expect(codec.decode(earlier[name].encode(value))).toEqual(known)
+      }
+    },
+  )
 })

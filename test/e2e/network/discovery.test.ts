@@ -31,6 +31,7 @@ const programs = {
   'release 0.4': await bundleRevision('a9c76c5'),
   'release 0.5': await bundleRevision('999e915'),
   'release 0.6': await bundleRevision('aa0db69'),
+  'release 0.7': await bundleRevision('c6ca89a'),
 }
 type Program = keyof typeof programs
 

@@ -1,5 +1,5 @@
 /**
- * Whatever the programs and the libraries of releases 0.3.2 to 0.6.0 offer, those of today offer
+ * Whatever the programs and the libraries of releases 0.3.2 to 0.7.2 offer, those of today offer
  * too. `compat` holds what each thing does.
  */
 import { execFile, spawn } from 'node:child_process'
@@ -16,6 +16,7 @@ const releases = [
   await bundleRevision('a9c76c5'),
   await bundleRevision('999e915'),
   await bundleRevision('aa0db69'),
+  await bundleRevision('c6ca89a'),
 ]
 const programs = [await bundle('src/cli/main.ts'), ...releases]
 

@@ -16,6 +16,7 @@ import { VirtualNetwork } from '../../../src/testing/virtual-network.ts'
 import { bundle, bundleRevision } from '../../support/bundle.ts'
 import { cli } from '../../support/cli.ts'
 import { makeDirectory } from '../../support/machine.ts'
+import { revisions } from '../../support/releases.ts'
 import { until } from '../../support/wait.ts'
 import { ip, Lan } from '../../support/lan.ts'
 
@@ -26,6 +27,7 @@ const release03 = await bundleRevision('c085828')
 const release04 = await bundleRevision('a9c76c5')
 const release05 = await bundleRevision('999e915')
 const release06 = await bundleRevision('aa0db69')
+const release07 = await bundleRevision('c6ca89a')
 
 /** A host with a data directory. Any release of the program can run there. */
 class Host {
@@ -144,6 +146,8 @@ describe('a cluster of mixed releases', () => {
     ['a server of today joins the release 0.5', today, release05],
     ['the release 0.6 joins a server of today', release06, today],
     ['a server of today joins the release 0.6', today, release06],
+    ['the release 0.7 joins a server of today', release07, today],
+    ['a server of today joins the release 0.7', today, release07],
   ] as const)(
     'exchanges states and detects failures: %s',
     { timeout: 120_000 },
@@ -189,6 +193,7 @@ describe('a cluster of mixed releases', () => {
     ['0.4', release04],
     ['0.5', release05],
     ['0.6', release06],
+    ['0.7', release07],
   ] as const)(
     'keeps its states while three servers of %s are upgraded in turn',
     async ([, release], t) => {
@@ -278,6 +283,7 @@ describe('a cluster of mixed releases', () => {
     ['0.4', release04],
     ['0.5', release05],
     ['0.6', release06],
+    ['0.7', release07],
   ] as const)(
     'shares values, deletions and expiries with %s, across its upgrade',
     async ([, release], t) => {
@@ -307,7 +313,7 @@ describe('a cluster of mixed releases', () => {
     },
   )
 
-  test.for(['0348c29', 'c085828', 'a9c76c5', '999e915', 'aa0db69'])(
+  test.for(Object.values(revisions))(
     'leaves no key on a node of %s that was withdrawn in a burst',
     async (revision) => {
       const earlier = (await import(

@@ -189,17 +189,20 @@ describe('a damaged store', () => {
 })
 
 describe('a store with checksums', () => {
-  test.for(['0.5', '0.6'] as const)('survives a downgrade to %s and back', async (release) => {
-    const dataDirectory = await directoryWith(numbers)
-    const earlier = nodeIn(dataDirectory, {}, await libraryOf(release))
-    await earlier.start()
-    expect(valuesOf(earlier)).toEqual(numbers)
-    await earlier.set('shared_db', 'desk/1', 'changed')
-    await earlier.stop()
+  test.for(['0.5', '0.6', '0.7'] as const)(
+    'survives a downgrade to %s and back',
+    async (release) => {
+      const dataDirectory = await directoryWith(numbers)
+      const earlier = nodeIn(dataDirectory, {}, await libraryOf(release))
+      await earlier.start()
+      expect(valuesOf(earlier)).toEqual(numbers)
+      await earlier.set('shared_db', 'desk/1', 'changed')
+      await earlier.stop()
 
-    await using node = nodeIn(dataDirectory)
-    await node.start()
-    expect(valuesOf(node)).toEqual({ ...numbers, 'desk/1': 'changed' })
-    expect(await damageAlarmsOf(node)).toEqual([])
-  })
+      await using node = nodeIn(dataDirectory)
+      await node.start()
+      expect(valuesOf(node)).toEqual({ ...numbers, 'desk/1': 'changed' })
+      expect(await damageAlarmsOf(node)).toEqual([])
+    },
+  )
 })
