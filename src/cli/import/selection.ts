@@ -114,14 +114,13 @@ function conflictOf(first: Row, later: Row): string | undefined {
 
 /** States why a dialplan would not find a key or could not dial a value, though it looks right. */
 function lookupWarning({ key, value }: Row): string | undefined {
-  const inKey = invisibleIn(key)
+  const inKey = invisibleInNumber(key.slice(key.lastIndexOf('/') + 1))
   if (inKey !== undefined) {
     return `the key has the invisible character ${inKey}, so a lookup will not find it: type it again`
   }
 
-  // Names need such characters, for right-to-left scripts and emoji.
-  const inValue = invisibleIn(value)
-  if (inValue !== undefined && callerIdOf(value) !== undefined) {
+  const inValue = invisibleInNumber(value)
+  if (inValue !== undefined) {
     return `the number in the value has the invisible character ${inValue}: type it again`
   }
 
@@ -131,8 +130,14 @@ function lookupWarning({ key, value }: Row): string | undefined {
   return `a caller ID has no spaces or punctuation, so a lookup will not find this key: write ${callerId}`
 }
 
-/** Returns the first invisible character, such as the U+202D of a number copied from a phone. */
-function invisibleIn(text: string): string | undefined {
-  const code = /\p{Cf}/u.exec(text)?.[0].codePointAt(0)
-  return code === undefined ? undefined : `U+${code.toString(16).toUpperCase().padStart(4, '0')}`
+/**
+ * Returns the first invisible character of a number, such as the U+202D of one copied from a phone.
+ * Other strings need such characters, for right-to-left scripts and emoji.
+ */
+function invisibleInNumber(text: string): string | undefined {
+  // U+FEFF is white space, which the CSV reader drops around a cell.
+  const code = /(?!\s)\p{Cf}/u.exec(text)?.[0].codePointAt(0)
+  if (code === undefined || callerIdOf(text) === undefined) return undefined
+
+  return `U+${code.toString(16).toUpperCase().padStart(4, '0')}`
 }
