@@ -2,18 +2,11 @@
 import type { ControlClient } from '../../control/client/client.ts'
 import type { Progress } from '../../control/schemas.ts'
 import { invalid } from '../../model/error.ts'
+import { shellWord } from '../../model/name.ts'
 import { csvOf } from '../import/csv.ts'
 import { familyHint, readImportFile } from '../import/import-file.ts'
 import type { Columns } from '../import/phone-book.ts'
-import {
-  counted,
-  expiryColumn,
-  shellWord,
-  table,
-  warn,
-  type Output,
-  type Terminal,
-} from '../terminal.ts'
+import { counted, expiryColumn, table, warn, type Output, type Terminal } from '../terminal.ts'
 import { alias, query, type Call, type Command } from './command.ts'
 import { forOption, ttlOf } from './duration.ts'
 
