@@ -17,12 +17,12 @@ export interface CliResult {
 export async function cli(
   args: readonly string[],
   input = '',
-  { isTTY = false } = {},
+  { isTTY = false, program = run } = {},
 ): Promise<CliResult> {
   const [stdout, stderr] = [new PassThrough(), new PassThrough()]
   const written = Promise.all([text(stdout), text(stderr)])
   const stdin = Object.assign(Readable.from([input]), { isTTY })
-  const code = await run(args, { env: {}, stdin, stdout, stderr })
+  const code = await program(args, { env: {}, stdin, stdout, stderr })
   stdout.end()
   stderr.end()
   const [out, err] = await written

@@ -1,0 +1,210 @@
+/**
+ * Command lines, configuration files and HTTP requests, wrong ones included, get the same answers as
+ * from the last release. Each intended difference is listed with its reason.
+ */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, writeFileSync } from 'node:fs'
+import { request, type IncomingMessage } from 'node:http'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { describe, expect, test, type TestContext } from 'vitest'
+import { run } from '../../src/cli/program.ts'
+import { bundle, bundleRevision } from '../support/bundle.ts'
+import { cli } from '../support/cli.ts'
+import { makeDirectory } from '../support/machine.ts'
+import { revisions } from '../support/releases.ts'
+import { until } from '../support/wait.ts'
+
+const directory = makeDirectory()
+
+const fixes: Record<string, string> = {
+  'status --json': 'It also has the conditions as data.',
+  'GET /api/v1/node': 'It also has the conditions as data.',
+}
+
+/** They run in this order on one node. An underscore between letters is a space inside a word. */
+const commandLines = `nothing; stop; restart now; db set a b c; db; mwi; config; help nothing; stats
+  get; get a b; get --nothing a; get Custom:a; set Custom:a; set Custom:a WRONG; set Custom:a inuse
+  set night BUSY; set Custom:b BUSY --for; set Custom:b BUSY --for 1x; set Custom:b BUSY --for 99d
+  get Custom:a --json; devices; devices Custom:*; devices x --json; devices --server pbx1
+  devices --server none; where Custom:a; where x --json; explain Custom:a; explain x --channel y
+  explain Custom:a --since never; explain 100@default; unset Custom:a; unset Custom:a; hints
+  mwi set 100 2; mwi set 100 x; mwi set 101 1 -1; mwi set 102@sales 1 2; mwi get 100; mwi get 9
+  mwi list; mailboxes --json; mwi unset 100; db put desk 1; db put desk 1 Ann; db put desk 2 =1
+  db put CF 1 2; db get desk 1; db get desk 9; db show; db list desk --json; db show none; db export
+  db export Desk; db export a.csv; db import; db import /none; db import --replace -; channels
+  db import - --encoding none; db del desk 1; db del desk 1; db deltree desk 2; db deltree desk
+  db deltree /; status; status --json; check; check --others 1; check --others x; check --json
+  bench --changes 1; bench --changes 0; forget pbx1; forget none; settings; asterisk status
+  asterisk config; asterisk config --config /none; completion; completion csh; completion bash
+  complete lampfield_db_de; complete lampfield_set_night_r; complete lampfield_explain_--
+  keygen /dev/null; join nonsense; start --cluster; start --heartbeat-ms 1; start --config /none
+  start --no-mdns --peer a:b:c d; -rx devstate_list; -rx nothing; -rx get_night; -rx start
+  -rx database_put_a_b; -rx database_show; console core_show_hints; get a --node ftp://127.0.0.1
+  start --node 127.0.0.1:1; demo --node 127.0.0.1:1; manual --node 127.0.0.1:1; join --node 127.0.0.1:1
+  config sample --node 127.0.0.1:1; completion bash --node 127.0.0.1:1; get a --node 127.0.0.1:1
+  console get_a --node 127.0.0.1:1; complete lampfield_d --node 127.0.0.1:1`
+  .split(/[;\n]/)
+  .map((line) => line.trim())
+
+/** Each follows a line with `[general]`. */
+const configurations = [
+  '',
+  'cluster = "a b" # c',
+  'cluster = ping\ncluster = pong',
+  'name = Zo\xeb',
+  'loglevel = debug',
+  'peers = a',
+  'peer = a, b:x',
+  'http = 0.0.0.0:1',
+  'mdns = maybe',
+  'name = a\nname = b',
+  'name = # none',
+  '#include a',
+  '[x](y)',
+  'words',
+  '[other]\na = b',
+  ';-- a\nb --;\nheartbeat_ms = 1',
+  'key_file = none.key',
+  'publish_event = ping',
+  'publish_event = mwi\nsubscribe_event = cluster_discovery',
+  '[mwi]\ntype = event_channel\nsubscribe_event = x',
+  '[hints]\nexten => _1X,hint,a',
+  '[hints]\nexten => 1,hint,Custom:a\nhint = 1,Custom:b',
+  '[asterisk]\nusername = a',
+  '[asterisk]\nsip_listen = 0.0.0.0:1',
+  '[hooks]\non_change = none.sh',
+]
+
+const values = [
+  '"x"',
+  '""',
+  '5',
+  '1.50',
+  'true',
+  'null',
+  '[null]',
+  '["a"]',
+  '[1,2]',
+  '{}',
+  '1e30',
+  '12345678901234567890',
+  '0.12345678901234567890',
+]
+
+/** The method, the path, and a body, which is a form unless it looks like JSON. */
+const requests = [
+  ...[
+    'node',
+    'hints',
+    'none',
+    'db?expiring=x',
+    'db/%zz',
+    'explain/a?channel=x',
+    'events?types=x',
+    'asterisk',
+  ].map((path) => `GET /api/v1/${path}`),
+  ...['/healthz', '/readyz', '/db/a/none', '/where/none'].map((path) => `GET ${path}`),
+  ...values.flatMap((value) => [
+    `PUT /api/v1/db/a/b {"value":${value}}`,
+    `PUT /api/v1/db/a/b?value=q {"value":${value}}`,
+    `POST /db/a/b {"value":${value}}`,
+    `POST /api/v1/db {"values":[{"key":"a/b","value":${value},"expiresAt":null}]}`,
+    `POST /api/v1/db {"values":[${value}]}`,
+    `PUT /api/v1/db {"family":"a","values":${value}}`,
+    `PUT /api/v1/db/a/b {"value":"y","ttlMs":${value === '5' || value === 'true' ? -1 : value}}`,
+    `PUT /api/v1/mailboxes/7 {"oldMessages":${value},"newMessages":1}`,
+    `PUT /api/v1/deviceStates/Custom:c {"deviceState":"BUSY","value":${value}}`,
+  ]),
+  ...['{', '[]', '{}', 'value=Zo%EB', 'value=a+b&value=c', 'other=1'].map(
+    (body) => `PUT /api/v1/db/a/b ${body}`,
+  ),
+  'PUT /api/v1/db/a/b?value=Zo%EB',
+  'PUT /api/v1/db/a/b?value=1&value=2',
+  'PUT /api/v1/db/a?value=1',
+  'POST /db/a/b value=',
+  'PUT /api/v1/db {"family":"a","values":[{"key":"a/b","value":"z"}]}',
+  'DELETE /api/v1/db {"family":"a"}',
+  'DELETE /api/v1/db',
+  'DELETE /api/v1/db/a/b',
+  'DELETE /api/v1/mailboxes/8',
+  'DELETE /api/v1/deviceStates/custom:c',
+  'PUT /api/v1/logLevel level=loud',
+  'POST /api/v1/roundTrips {"changes":0}',
+  'PATCH /api/v1/node',
+]
+
+async function send(data: string, line: string): Promise<string> {
+  const [method, path, body = ''] = line.split(' ')
+  const type = /^[[{]/.test(body) ? 'application/json' : 'application/x-www-form-urlencoded'
+  const headers = { 'content-type': type, 'content-length': body.length }
+  const outgoing = request({
+    socketPath: join(data, 'control.sock'),
+    method,
+    path,
+    headers,
+    agent: false,
+  })
+  const [response] = (await once(outgoing.end(body), 'response')) as [IncomingMessage]
+  return `${response.statusCode} ${response.headers['content-type']} ${await text(response)}`
+}
+
+async function record(t: TestContext, daemon: string, program: typeof run) {
+  const data = mkdtempSync(join(directory, 'data-'))
+  const flags = '--no-mdns --listen 127.0.0.1:0 --name pbx1 --entity-id 02:00:00:00:00:01'.split(
+    ' ',
+  )
+  const child = spawn(process.execPath, [daemon, 'start', '--data-dir', data, ...flags], {
+    stdio: 'ignore',
+    env: {},
+  })
+  t.onTestFinished(() => void child.kill('SIGKILL'))
+
+  const ask = async (...words: string[]): Promise<string> => {
+    const where = ['--data-dir', data]
+    const { code, out, err } = await cli(
+      words[0] === '-rx' ? [...words, ...where] : [...where, ...words],
+      '',
+      { program },
+    )
+    return `${code}\n${out}\n${err}`
+  }
+  await until(async () => (await ask('check')).startsWith('0'))
+
+  const answers = new Map<string, string>()
+  const note = (question: string, answer: string): void => {
+    const varying =
+      /\d+:\d\d:\d\d[.\d]*|Lampfield [\d.]+, up for .*|"(uptimeMs|pid|peer|version)": ?[^,]+|tcp\/\d+[^"]*|\d{13}/g
+    answers.set(
+      question,
+      (answers.get(question) ?? '') + answer.replaceAll(data, 'DATA').replaceAll(varying, '…'),
+    )
+  }
+
+  for (const line of commandLines) {
+    note(line, await ask(...line.split(' ').map((word) => word.replaceAll('_', ' '))))
+  }
+  for (const content of configurations) {
+    writeFileSync(join(data, 'conf'), `[general]\n${content}\n`, 'latin1')
+    note(content, await ask('config', 'check', join(data, 'conf')))
+  }
+  for (const line of requests)
+    note(line, `${await send(data, line)}\n${await send(data, 'GET /db/a/b')}`)
+  return answers
+}
+
+describe('the daemon and its commands', () => {
+  test('answer as release 0.7 does, apart from the listed fixes', async (t) => {
+    const earlier = await import(await bundleRevision(revisions['0.7'], 'cli/program'))
+    const [before, today] = await Promise.all([
+      record(t, await bundleRevision(revisions['0.7']), earlier.run),
+      record(t, await bundle('src/cli/main.ts'), run),
+    ])
+
+    for (const [question, answer] of before) {
+      if (question in fixes) expect.soft(today.get(question), question).not.toBe(answer)
+      else expect.soft(today.get(question), question).toBe(answer)
+    }
+  })
+})
