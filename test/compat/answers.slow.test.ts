@@ -20,6 +20,7 @@ const directory = makeDirectory()
 
 const fixes: Record<string, string> = {
   'status --json': 'It also has the conditions as data.',
+  'cluster = ping\ncluster = pong': 'Each line with the value ping was ignored.',
   'GET /api/v1/node': 'It also has the conditions as data.',
 }
 

@@ -17,7 +17,9 @@ export interface ConfEntry {
   readonly value: string
   /** The value as it is written, without a comment after a semicolon. */
   readonly written: string
-  /** `FILE:LINE` */
+  /** Its number, from 1. */
+  readonly line: number
+  /** `FILE:LINE`, for messages. */
   readonly source: string
 }
 
@@ -50,6 +52,7 @@ export function readConf(file: string, text: string, faults: Finding[]): ConfEnt
         key: key.toLowerCase().replaceAll('-', '_'),
         value: valueOf(written),
         written,
+        line: index + 1,
         source,
       })
     } else if (line !== '' && (!line.startsWith('#') || directive.test(line))) {

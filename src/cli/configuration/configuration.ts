@@ -4,7 +4,7 @@ import { isIP, isIPv6 } from 'node:net'
 import { readTextFile, unquoted, type TextFile } from '../../control/text-file.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { readConf, type ConfEntry, type Finding } from './conf-file.ts'
-import { removed, table, type Given, type Setting, type Settings } from './settings.ts'
+import { reloadable, removed, table, type Given, type Setting, type Settings } from './settings.ts'
 
 /** Read when it exists and no other file is named. */
 export const systemConfFile = '/etc/lampfield/lampfield.conf'
@@ -40,6 +40,7 @@ interface Row extends Setting<unknown> {
   readonly id: string
   readonly flag: string
   readonly variable: string
+  readonly isReloadable: boolean
 }
 
 export const rows: readonly Row[] = Object.entries(table).flatMap(([section, settings]) =>
@@ -54,6 +55,8 @@ export const rows: readonly Row[] = Object.entries(table).flatMap(([section, set
       key,
       id,
       flag,
+      isReloadable:
+        (reloadable as Record<string, readonly string[]>)[section]?.includes(name) ?? false,
       variable: `LAMPFIELD_${id.replace('.', '_').toUpperCase()}`,
     }
   }),
@@ -145,8 +148,8 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
   const { text, legacyLines } = readFile(file, faults)
   const entries: ConfEntry[] = []
   for (const entry of readConf(file, text, faults)) {
-    const { section, key, value, written, source } = entry
-    if (legacyLines.has(Number(source.slice(file.length + 1)))) {
+    const { section, key, value, written, line, source } = entry
+    if (legacyLines.has(line)) {
       warnings.push({
         source,
         sentence: `this line is not UTF-8. It was read as "${value}": save the file in UTF-8`,
@@ -163,7 +166,7 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
       continue
     }
     const known = rows.filter((row) => row.section === section).map((row) => row.key)
-    if (key === 'publish_event' || key === 'subscribe_event') {
+    if (isEventKey(key)) {
       entries.push({ ...entry, section: 'general' })
     } else if (section === 'hints' && key === 'exten') readDialplan(entry, entries, faults)
     else if (known.includes(key)) entries.push(entry)
@@ -193,8 +196,12 @@ function readEntries(file: string, faults: Finding[], warnings: Finding[]): Conf
     entries.push({ ...subscribe, key: 'publish_event', value: 'none' })
   }
   // Asterisk's modules shared two more events, which nodes do not need.
-  return entries.filter(({ value }) => !/^(ping|cluster_discovery)$/i.test(value))
+  return entries.filter(
+    ({ key, value }) => !(isEventKey(key) && /^(ping|cluster_discovery)$/i.test(value)),
+  )
 }
+
+const isEventKey = (key: string): boolean => key === 'publish_event' || key === 'subscribe_event'
 
 /** What `peers` took in version 0.1. */
 const isListOfPeerIds = (value: string): boolean =>

@@ -282,6 +282,15 @@ export const table = {
   },
 }
 
+/** The settings that a reload applies. All others need a restart. */
+export const reloadable: {
+  readonly [Section in keyof Settings]?: readonly (keyof Settings[Section])[]
+} = {
+  general: ['peer', 'http', 'httpTokenFile', 'httpReadTokenFile', 'pageUrl', 'logLevel'],
+  hints: ['hint'],
+  hooks: ['onChange', 'onAlarm', 'pattern', 'channel', 'concurrency', 'timeLimitS'],
+}
+
 /**
  * Settings of earlier releases, such as `general.name`, with what replaces them. They have no
  * effect.

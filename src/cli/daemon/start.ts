@@ -22,6 +22,7 @@ import { messageOf } from '../../model/error.ts'
 import {
   faultsError,
   readConfiguration,
+  rows,
   type Configuration,
   type Flags,
   type SettingView,
@@ -56,8 +57,8 @@ const handOverMs = 3000
 /** What the stop of the node itself waits for, in the words of the log. */
 const lastStep = 'the last messages to other servers, or the last write to the disk'
 
-/** What takes effect when the configuration is reloaded. All other settings need a restart. */
-const liveSettings = /^(peer|http|http_(read_)?token_file|page_url|log_level|hints\..*|hooks\..*)$/
+const isReloadable = (name: string): boolean =>
+  rows.some((row) => row.id === name && row.isReloadable)
 
 /** Runs a node until the process is told to stop. */
 export async function runNode(flags: Flags, terminal: Terminal, version: string): Promise<void> {
@@ -311,12 +312,10 @@ class Service {
       const changed = views
         .filter(({ value }, at) => value !== this.#views[at]?.value)
         .map(({ name }) => name)
-      const waiting = changed.filter((name) => !liveSettings.test(name))
+      const waiting = changed.filter((name) => !isReloadable(name))
       this.#reloadFaults = []
       this.#settings = settings
-      this.#views = views.map((view, at) =>
-        liveSettings.test(view.name) ? view : this.#views[at]!,
-      )
+      this.#views = views.map((view, at) => (isReloadable(view.name) ? view : this.#views[at]!))
       this.#log.info(`the configuration was reloaded. Changed: ${changed.join(', ') || 'nothing'}`)
       if (waiting.length > 0) this.#log.warn(`the node must be restarted for ${waiting.join(', ')}`)
     } catch (error) {

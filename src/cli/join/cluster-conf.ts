@@ -122,9 +122,7 @@ function withSetting(
 ): string {
   const entries = entriesOf(text, section, key)
   const obsolete = new Set(
-    entries
-      .filter(({ value }) => !values.includes(value))
-      .map(({ source }) => Number(source.slice(1)) - 1),
+    entries.filter(({ value }) => !values.includes(value)).map(({ line }) => line - 1),
   )
   const lines = text.split('\n').map((line, index) => (obsolete.has(index) ? `; ${line}` : line))
   const added = values
@@ -136,7 +134,7 @@ function withSetting(
   for (const [index, line] of lines.entries()) {
     if (!line.trim().startsWith('[')) continue
     const next = lines.toSpliced(index + 1, 0, ...added).join('\n')
-    if (entriesOf(next, section, key).some(({ source }) => source === `:${index + 2}`)) return next
+    if (entriesOf(next, section, key).some((entry) => entry.line === index + 2)) return next
   }
   return `${lines.join('\n').trimEnd()}\n\n[${section}]\n${added.join('\n')}\n`.trimStart()
 }

@@ -98,13 +98,14 @@ export function settingsPage(): string {
     ...[...new Set(rows.map(({ section }) => section))].flatMap((section) => [
       `## [${section}]`,
       table(
-        ['setting', 'default', 'meaning', 'variable'],
+        ['setting', 'default', 'meaning', 'takes effect at', 'variable'],
         rows
           .filter((row) => row.section === section)
-          .map(({ key, placeholder, isList, usual, help, variable }) => [
+          .map(({ key, placeholder, isList, usual, help, isReloadable, variable }) => [
             code(`${key} = ${placeholder}`) + (isList ? ' (list)' : ''),
             code(usual),
             plain(help),
+            isReloadable ? 'reload' : 'restart',
             code(variable),
           ]),
       ),
