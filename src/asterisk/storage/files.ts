@@ -22,7 +22,7 @@ export const systemFiles: Files = {
     }),
   append: (path, text) => appendFile(path, text, { mode: 0o600 }),
   async replace(path, text) {
-    await writeFile(`${path}.new`, text, { mode: 0o600 })
+    await writeFile(`${path}.new`, text, { mode: 0o600, flush: true })
     await rename(`${path}.new`, path)
   },
   remove: (path) => rm(path, { force: true }),

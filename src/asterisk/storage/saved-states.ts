@@ -4,7 +4,8 @@
  */
 import type { Clock, Log } from '../../cluster/environment.ts'
 import type { DeviceState } from '../../model/device-state.ts'
-import { isSystemError, type Files } from './files.ts'
+import type { Files } from './files.ts'
+import { RestartFile } from './restart-file.ts'
 
 /** After this time the other servers have dropped the states of a node that announced a restart. */
 const savedMaxMs = 60_000
@@ -12,47 +13,28 @@ const savedMaxMs = 60_000
 export type DeviceStates = readonly (readonly [device: string, state: DeviceState])[]
 
 export class SavedStates {
+  readonly #file: RestartFile<{ readonly time: number; readonly devices: DeviceStates }>
+
   constructor(
-    /** Without a path, nothing is saved. */
-    readonly path: string | undefined,
-    readonly files: Files,
-    readonly clock: Clock,
-    readonly log: Log,
-  ) {}
+    path: string | undefined,
+    files: Files,
+    private readonly clock: Clock,
+    log: Log,
+  ) {
+    const failure = (action: string): string =>
+      `asterisk: cannot ${action} the device states of a planned restart`
+    this.#file = new RestartFile({ path, files, log, failure })
+  }
 
-  async save(devices: DeviceStates): Promise<void> {
-    if (this.path === undefined) return
-
-    try {
-      await this.files.replace(this.path, JSON.stringify({ time: this.clock.wallMs(), devices }))
-    } catch (error) {
-      this.#logFailure('save', error)
-    }
+  save(devices: DeviceStates): Promise<void> {
+    return this.#file.save({ time: this.clock.wallMs(), devices })
   }
 
   /** Returns the states unless they are stale, and removes the file. */
   async consume(): Promise<DeviceStates> {
-    if (this.path === undefined) return []
-
-    try {
-      const text = await this.files.read(this.path)
-      if (text === undefined) return []
-      await this.files.remove(this.path)
-
-      const { time, devices } = JSON.parse(text) as { time: number; devices: DeviceStates }
-      const isStale = this.clock.wallMs() - time > savedMaxMs
-      return isStale ? [] : [...new Map(devices)]
-    } catch (error) {
-      this.#logFailure('restore', error)
-      return []
-    }
-  }
-
-  /** The states are only an optimization, so no failure prevents a start or a stop. */
-  #logFailure(action: 'save' | 'restore', error: unknown): void {
-    const { message, stack } = error as Error
-    const line = `asterisk: cannot ${action} the device states of a planned restart: ${message}`
-    if (isSystemError(error) || error instanceof SyntaxError) this.log.warn(line)
-    else this.log.error(line, { stack })
+    const fresh = await this.#file.consume(({ time, devices }) =>
+      this.clock.wallMs() - time > savedMaxMs ? [] : [...new Map(devices)],
+    )
+    return fresh ?? []
   }
 }

@@ -1,6 +1,6 @@
 /** `on_change`: decides for which changes of the cluster state a program runs, and in what order. */
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { RestartFile } from '../../asterisk/storage/restart-file.ts'
 import { settledOrAborted, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
 import { eventNames } from '../../model/built-in-channels.ts'
@@ -41,8 +41,7 @@ export class ChangeHook {
   readonly #node: Node
   readonly #runner: HookRunner
   readonly #log: Log
-  /** This file carries the states over a planned restart. */
-  readonly #file: string
+  readonly #file: RestartFile<readonly SeenTuple[]>
   /** The next run of each device. Changes that come meanwhile are combined into it. */
   readonly #waiting = new Map<string, Change>()
   /** A device has one run at a time, so that its changes are reported in order. */
@@ -55,7 +54,11 @@ export class ChangeHook {
     this.#log = log
     this.#node = node
     this.#runner = runner
-    this.#file = join(dataDirectory, 'hook-states')
+    this.#file = new RestartFile({
+      path: join(dataDirectory, 'hook-states'),
+      failure: () => 'on_change misses the changes during this restart',
+      log,
+    })
 
     node.addEventListener('change', ({ detail: { channel, key, before, after } }) => {
       if (this.#phase.kind === 'resuming') return
@@ -78,16 +81,11 @@ export class ChangeHook {
   }
 
   /** Continues after a planned restart. Call it before the node starts. */
-  resume(): void {
-    let saved: Seen | undefined
-    try {
-      const tuples = JSON.parse(readFileSync(this.#file, 'utf8')) as SeenTuple[]
-      saved = new Map(tuples.map(([id, ...states]) => [id, states]))
-      rmSync(this.#file)
-    } catch (error) {
-      // There is no file if the last run had no hook or was of an earlier release.
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') this.#warnOfMissedChanges(error)
-    }
+  async resume(): Promise<void> {
+    // There is no file if the last run had no hook or was of an earlier release.
+    const saved = await this.#file.consume(
+      (tuples): Seen => new Map(tuples.map(([id, ...states]) => [id, states])),
+    )
     this.#phase = { kind: 'resuming', saved }
   }
 
@@ -123,19 +121,9 @@ export class ChangeHook {
     await settledOrAborted(runs, deadline)
     for (const [id, { before, after }] of this.#running) seen?.set(id, [before, after])
 
-    try {
-      rmSync(this.#file, { force: true })
-      if (seen === undefined) return
-
-      const tuples = Array.from(seen, ([id, states]): SeenTuple => [id, ...states])
-      writeFileSync(this.#file, JSON.stringify(tuples))
-    } catch (error) {
-      this.#warnOfMissedChanges(error)
-    }
-  }
-
-  #warnOfMissedChanges(error: unknown): void {
-    this.#log.warn(`on_change misses the changes during this restart: ${messageOf(error)}`)
+    await this.#file.remove()
+    if (seen === undefined) return
+    await this.#file.save(Array.from(seen, ([id, states]): SeenTuple => [id, ...states]))
   }
 
   #reportedStates(): Seen | undefined {

@@ -1,6 +1,6 @@
 /** How long a planned restart of this node takes. The other servers keep its lamps until then. */
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { RestartFile } from '../../asterisk/storage/restart-file.ts'
 import type { Log } from '../../cluster/environment.ts'
 
 /** A loaded server can need 10 s to start Node.js and open its store. */
@@ -11,57 +11,40 @@ const mostMs = 60_000
 const spare = 2
 
 export class Restart {
-  readonly #file: string
-  readonly #log: Log
+  /** It has the time at which the restart began. */
+  readonly #file: RestartFile<number>
   #lastMs = 0
 
   constructor(dataDirectory: string, log: Log) {
-    this.#log = log
-    this.#file = join(dataDirectory, 'restart')
+    this.#file = new RestartFile({
+      path: join(dataDirectory, 'restart'),
+      failure: () => 'the restart cannot be timed',
+      // The start itself reports a data directory that cannot be used.
+      log: { ...log, warn: log.debug },
+    })
   }
 
-  /** The node stops to start again. Returns for how long the others must expect it. */
-  begin(): number {
-    try {
-      writeFileSync(this.#file, String(Date.now()))
-    } catch (error) {
-      // The next restart is measured from the start of its process.
-      this.#logFailure(error)
-    }
+  /** The node stops to start again. Resolves with how long the others must expect it. */
+  async begin(): Promise<number> {
+    await this.#file.save(Date.now())
     return Math.min(mostMs, Math.max(leastMs, spare * this.#lastMs))
   }
 
   /** Whether this process is the second half of a planned restart. It is false after `end`. */
-  isPlanned(): boolean {
-    return this.#passedMs() !== undefined
+  async isPlanned(): Promise<boolean> {
+    return (await this.#file.read(passedSince)) !== undefined
   }
 
-  /** The node runs. Returns whether this was a planned restart, which others wait for. */
-  end(): boolean {
-    const passedMs = this.#passedMs()
+  /** The node runs. Resolves with whether this was a planned restart, which others wait for. */
+  async end(): Promise<boolean> {
+    const passedMs = await this.#file.consume(passedSince)
     this.#lastMs = passedMs ?? performance.now()
-    try {
-      rmSync(this.#file)
-    } catch (error) {
-      this.#logFailure(error)
-    }
     return passedMs !== undefined
   }
+}
 
-  /** Returns the time since `begin`, or undefined if no restart is under way. */
-  #passedMs(): number | undefined {
-    try {
-      const passedMs = Date.now() - Number(readFileSync(this.#file, 'utf8'))
-      return passedMs >= 0 && passedMs < mostMs ? passedMs : undefined
-    } catch (error) {
-      this.#logFailure(error)
-      return undefined
-    }
-  }
-
-  /** A missing file only means that no restart has begun. */
-  #logFailure(error: unknown): void {
-    const { code, message } = error as NodeJS.ErrnoException
-    if (code !== 'ENOENT') this.#log.debug(`the restart cannot be timed: ${message}`)
-  }
+/** Undefined if no server can still be waiting for a restart that began then. */
+function passedSince(beganAt: number): number | undefined {
+  const passedMs = Date.now() - beganAt
+  return passedMs >= 0 && passedMs < mostMs ? passedMs : undefined
 }

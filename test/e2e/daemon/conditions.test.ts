@@ -1,11 +1,12 @@
 /** A real daemon is put into each condition, and all its surfaces must tell the same. */
-import { execFileSync } from 'node:child_process'
+import { execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { get, type IncomingMessage } from 'node:http'
 import { createServer, type AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { promisify } from 'node:util'
 import { createNode, defineChannel, isFiniteNumber, type Node, type NodeOptions } from 'lampfield'
 import { describe, expect, test, type TestContext } from 'vitest'
 import { systemClock } from '../../../src/cluster/environment.ts'
@@ -17,6 +18,7 @@ import {
   type ConditionKind,
 } from '../../../src/model/condition.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
+import { bundle } from '../../support/bundle.ts'
 import { cli, startNode, type StartedNode } from '../../support/cli.ts'
 import { Lan } from '../../support/lan.ts'
 import { freePort, has, makeDirectory } from '../../support/machine.ts'
@@ -140,6 +142,20 @@ const byNode =
     return () => node.stop()
   }
 
+/** On a full disk the lock of the store does not keep a second daemon away. */
+async function startSecond({ data }: Daemon): Promise<unknown> {
+  const words = [
+    await bundle('src/cli/main.ts'),
+    'start',
+    '--no-mdns',
+    '--listen',
+    '127.0.0.1:0',
+    '--data-dir',
+    data,
+  ]
+  return promisify(execFile)(process.execPath, words, { timeout: 30_000 })
+}
+
 /** A port that accepts connections, and is silent. */
 async function occupyPort(t: TestContext) {
   const server = createServer((socket) => t.onTestFinished(() => void socket.destroy()))
@@ -222,6 +238,7 @@ const causes: Partial<Record<ConditionKind, Cause>> = {
     const filler = join(daemon.data, 'filler')
     expect(() => appendFileSync(filler, Buffer.alloc(300_000))).toThrow('ENOSPC')
     await until(async () => (await daemon.ask(`db put a b ${'x'.repeat(1000)}`)).code === 1)
+    await expect(startSecond(daemon)).rejects.toThrow('another node uses')
     return () => writeFileSync(filler, '')
   },
 
