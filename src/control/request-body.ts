@@ -5,6 +5,15 @@ import type { FastifyRequest } from 'fastify'
 import { invalid, LampfieldError } from '../model/error.ts'
 import type { App } from './routes/route.ts'
 
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** Parses the fields of a JSON body or a form, before the validator coerces their types. */
+    readonly parseFields?: (fields: Fields) => Fields
+  }
+}
+
+export type Fields = Readonly<Record<string, unknown>>
+
 /** As in Asterisk, parameters can be in the query or in the body. Routes read both as the query. */
 export function acceptBodies(app: App): void {
   const parseJson = app.getDefaultJsonParser('error', 'error')
@@ -31,10 +40,24 @@ export function acceptBodies(app: App): void {
   app.addHook('preValidation', async (request) => {
     if (['PUT', 'POST'].includes(request.method)) refuseUndecodedQuery(request.url)
 
-    // Many clients send null for a field without a value. The validator would make it 0 or ''.
-    const fields = Object.entries(request.body ?? {}).filter(([, value]) => value !== null)
-    request.query = { ...Object.fromEntries(fields), ...(request.query as object) }
+    const { parseFields = withoutNulls } = request.routeOptions.config
+    request.query = parseFields({ ...(request.body as Fields), ...(request.query as Fields) })
   })
+}
+
+/** Many clients send null for a field without a value. The validator would make it 0 or ''. */
+const withoutNulls = (fields: Fields): Fields =>
+  Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null))
+
+/**
+ * Parses the fields of a shared value. The validator makes a string of its `value`, also inside an
+ * array, so this throws `refusal` for a null or a number that has lost digits.
+ */
+export function parseValue(fields: Fields, refusal = 'the value is null or a long number'): Fields {
+  const [value] = [fields['value']].flat()
+  const isRounded = typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER
+  if (value === null || isRounded) throw invalid(`${refusal}: send it as a string`)
+  return Object.values(fields).includes(null) ? withoutNulls(fields) : fields
 }
 
 /** The standard name of the declared charset. It is UTF-8 if none is declared, or an unknown one. */

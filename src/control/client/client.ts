@@ -2,6 +2,7 @@
 import { request, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
+import { text as readAll } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { LogLevel } from '../../cluster/environment.ts'
 import type { DeviceState as State } from '../../model/device-state.ts'
@@ -461,11 +462,4 @@ async function* readEvents(
     'the event stream broke: the node died, or this reader was too slow',
     { cause },
   )
-}
-
-async function readAll(response: IncomingMessage): Promise<string> {
-  let text = ''
-  response.setEncoding('utf8')
-  for await (const part of response) text += part
-  return text
 }

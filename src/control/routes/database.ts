@@ -3,12 +3,13 @@
  * function CURL.
  */
 import { PassThrough, type Readable } from 'node:stream'
-import type { FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
 import type { Node, SetOptions } from '../../cluster/node.ts'
+import { anObject } from '../../model/arguments.ts'
 import { invalid, type LampfieldError } from '../../model/error.ts'
 import { isCallTarget } from '../../model/user-features.ts'
 import { apiRoot } from '../client/client.ts'
+import { parseValue, type Fields } from '../request-body.ts'
 import { BulkWriter, importLimits, isInFamily, type Report } from './database-bulk.ts'
 import { about, does, notFound, pathEnd, type App, type Sources } from './route.ts'
 import { clientSignal, untilReadable } from './waits.ts'
@@ -66,7 +67,7 @@ export function databaseRoutes(app: App, { node }: Sources): void {
     path,
     {
       ...does('putValue', 'Sets the shared value of a key on all servers', written),
-      preValidation: async (request: FastifyRequest) => preventValueCoercion(request),
+      config: { parseFields: parseValue },
     },
     async ({ params, query }, reply) => {
       await put(node, params['*'], query.value, { ttlMs: query.ttlMs })
@@ -107,12 +108,10 @@ export function databaseRoutes(app: App, { node }: Sources): void {
     '/db/*',
     {
       schema: { ...write, response: { ...write.response, ...plain('`ok`') } },
-      preValidation: async (request: FastifyRequest) => {
-        // Here null deletes the key, as an empty value does.
-        if (valueIn(request.body) === null) {
-          request.query = { value: '', ...(request.query as object) }
-        }
-        preventValueCoercion(request)
+      // Here null deletes the key, as an empty value does.
+      config: {
+        parseFields: (fields: Fields) =>
+          parseValue(fields['value'] === null ? { ...fields, value: '' } : fields),
       },
     },
     async ({ params, query }, reply) => {
@@ -138,8 +137,9 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
   const body = Type.Object({ values: Type.Array(DatabaseValue, { maxItems: importLimits.values }) })
   const upload = {
     bodyLimit: importLimits.requestBytes,
-    preValidation: async (request: { readonly body: unknown }) =>
-      preventImportCoercion(request.body),
+    preValidation: async (request: { body: unknown }) => {
+      request.body = parseImport(request.body)
+    },
   }
   const summary =
     'Sets many shared values on all servers, or none if one is refused. It skips expired ones and the family CF'
@@ -193,36 +193,16 @@ export function bulkRoutes(app: App, { node, program }: Sources): void {
   )
 }
 
-const valueIn = (fields: unknown): unknown => (fields as { value?: unknown } | undefined)?.value
+/** The validator reports a body of another shape. */
+function parseImport(body: unknown): unknown {
+  const { values } = (body ?? {}) as Fields
+  if (!Array.isArray(values)) return body
 
-/**
- * The validator converts what is not a string, also inside an array. It would store null as an
- * empty value, and a long number rounded.
- */
-function wouldBeAltered(value: unknown): boolean {
-  const item: unknown = Array.isArray(value) ? value[0] : value
-  const isRounded = typeof item === 'number' && Math.abs(item) > Number.MAX_SAFE_INTEGER
-  return item === null || isRounded
-}
-
-function preventValueCoercion({ query, body }: FastifyRequest): void {
-  if (wouldBeAltered(valueIn(query) ?? valueIn(body))) {
-    throw invalid('the value is null or a long number: send it as a string')
-  }
-}
-
-function preventImportCoercion(body: unknown): void {
-  const { values } = (body ?? {}) as { readonly values?: unknown }
-  if (!Array.isArray(values)) return
-
-  for (const [at, item] of (values as (Record<string, unknown> | null)[]).entries()) {
-    // The validator would read the null that many clients send for "no expiry" as the year 1970.
-    if (item?.['expiresAt'] === null) delete item['expiresAt']
-
-    if (wouldBeAltered(valueIn(item))) {
-      throw invalid(`nothing was imported, because of value ${at + 1}: send it as a string`)
-    }
-  }
+  const parse = (item: Fields, at: number): Fields =>
+    anObject.test(item)
+      ? parseValue(item, `nothing was imported, because of value ${at + 1}`)
+      : item
+  return { values: values.map(parse) }
 }
 
 /**
