@@ -56,8 +56,8 @@ export function arrange(live: Live, search: Search, view: View, width: number): 
 /** The devices that pass the search and the filter by state, by the sorted names of their groups. */
 function groupsOf(live: Live, search: Search, view: View): [string, string[]][] {
   const groups = new Map<string, string[]>()
-  for (const device of live.sortedDevices) {
-    const { value, by, lastAt } = live.lamp(device)!
+  for (const device of live.states.sortedDevices) {
+    const { value, by, lastAt } = live.states.lamp(device)!
     const state = lastAt === undefined ? value : lastKnown
     if (view.state !== '' && view.state !== state) continue
 

@@ -9,7 +9,8 @@ import {
   shortNameOf,
   type Row,
 } from './lamp-rows.ts'
-import type { Known, Live } from './live.ts'
+import type { Live } from './live.ts'
+import type { Known } from './states.ts'
 import { colourOf, Mark, Name } from './marks.tsx'
 import type { Search } from './search.ts'
 import type { View } from './view.ts'
@@ -32,7 +33,7 @@ export function Lamps({
     <section class="field" aria-labelledby="lamps">
       <div class="bar">
         <h2 id="lamps">
-          Lamps <small id="total">{live.devices.size.toLocaleString()}</small>
+          Lamps <small id="total">{live.states.devices.size.toLocaleString()}</small>
         </h2>
         <label>
           Group by{' '}
@@ -72,8 +73,9 @@ interface LegendProps {
 /** How many lamps are in each state. A click shows only these. */
 function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
   const counts = new Map<unknown, number>()
-  for (const { value } of live.devices.values()) counts.set(value, (counts.get(value) ?? 0) + 1)
-  counts.set(lastKnown, live.sortedDevices.length - live.devices.size)
+  for (const { value } of live.states.devices.values())
+    counts.set(value, (counts.get(value) ?? 0) + 1)
+  counts.set(lastKnown, live.states.sortedDevices.length - live.states.devices.size)
   return (
     <div class="bar legend" role="group" aria-label="Show only one state">
       {[...Object.entries(words), [lastKnown, 'Last known'] as const]
@@ -197,7 +199,7 @@ function Field({ live, search, view, onChoose }: FieldProps): JSX.Element {
                   key={device}
                   device={device}
                   label={isDense ? shortNameOf(device) : device}
-                  known={live.lamp(device)!}
+                  known={live.states.lamp(device)!}
                   isActive={device === active}
                   position={[row.first + index + 1, count]}
                   onClick={() => (setActive(device), onChoose(device))}
@@ -207,12 +209,12 @@ function Field({ live, search, view, onChoose }: FieldProps): JSX.Element {
           ),
         )}
       </div>
-      {live.sortedDevices.length === 0 && live.connection === 'live' && (
+      {live.states.sortedDevices.length === 0 && live.connection === 'live' && (
         <p>
           No server reports a device yet. Try <code>lampfield set Custom:mystate INUSE</code>
         </p>
       )}
-      {live.sortedDevices.length > 0 && count === 0 && <p>No lamp matches.</p>}
+      {live.states.sortedDevices.length > 0 && count === 0 && <p>No lamp matches.</p>}
     </div>
   )
 }

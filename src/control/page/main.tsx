@@ -5,6 +5,7 @@ import { useRef, useState } from 'preact/hooks'
 import type { Member } from '../schemas.ts'
 import { Agreement } from './agreement.tsx'
 import { Banners } from './banners.tsx'
+import { recall, remember } from './browser.ts'
 import { Feed } from './cards/feed.tsx'
 import { Hints } from './cards/hints.tsx'
 import { Mailboxes } from './cards/mailboxes.tsx'
@@ -14,7 +15,7 @@ import { Values } from './cards/values.tsx'
 import { Explain } from './dialogs/explain.tsx'
 import { Forget } from './dialogs/forget.tsx'
 import { Lamps } from './lamps.tsx'
-import { Live } from './live.ts'
+import { useLive } from './live.ts'
 import { searchFor } from './search.ts'
 import { useView } from './view.ts'
 
@@ -26,7 +27,8 @@ const connectionPills = {
 }
 const noticeMs = 6000
 
-function App({ live }: { readonly live: Live }): JSX.Element {
+function App(): JSX.Element {
+  const live = useLive()
   const [device, setDevice] = useState<string>()
   const [forgotten, setForgotten] = useState<Member>()
   const [view, changeView] = useView()
@@ -125,12 +127,12 @@ function App({ live }: { readonly live: Live }): JSX.Element {
 function Theme(): JSX.Element {
   const themes = ['system', 'light', 'dark'] as const
   const [theme, setTheme] = useState(
-    themes.find((each) => each === localStorage.getItem('theme')) ?? 'system',
+    () => themes.find((each) => each === recall('theme')) ?? 'system',
   )
   document.documentElement.dataset['theme'] = theme
   const change = (): void => {
     const next = themes[(themes.indexOf(theme) + 1) % themes.length]!
-    localStorage.setItem('theme', next)
+    remember('theme', next)
     setTheme(next)
   }
   return (
@@ -140,17 +142,7 @@ function Theme(): JSX.Element {
   )
 }
 
-let isDrawing = false
-const live: Live = new Live(() => {
-  if (isDrawing) return
-  isDrawing = true
-  requestAnimationFrame(draw)
-})
-function draw(): void {
-  isDrawing = false
-  render(<App live={live} />, document.getElementById('app')!)
-}
-draw()
+render(<App />, document.getElementById('app')!)
 
 document.addEventListener('keydown', (event) => {
   if (event.key !== '/' || event.target instanceof HTMLInputElement) return

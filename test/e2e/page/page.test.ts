@@ -30,7 +30,10 @@ beforeAll(async () => {
     executablePath: '/usr/bin/chromium',
     args: ['--no-sandbox', '--disable-gpu'],
   })
-  alpha = await ServedNode.start('alpha', [], { asterisk: () => ({ problems }) })
+  alpha = await ServedNode.start('alpha')
+  alpha.node.monitorPlugins.rules.add(() =>
+    problems.map((message) => ({ kind: 'asterisk', message })),
+  )
   beta = await ServedNode.start('beta', [alpha])
 })
 afterAll(async () => {
@@ -61,6 +64,17 @@ async function visit(page: Page, url: string): Promise<Page> {
 const lamp = (device: string): string => `.lamp[data-device="${device}"]`
 
 describe('the page', () => {
+  test('works in a browser that refuses its storage', async () => {
+    await using page = await browser.newPage()
+    await page.addInitScript(
+      "Object.defineProperty(window, 'localStorage', { get() { throw new Error('denied') } })",
+    )
+    await visit(page, alpha.url)
+    await page.locator('#connection', { hasText: 'Live' }).waitFor()
+    await page.locator('#theme').click()
+    await page.locator('html[data-theme=light]').waitFor()
+  })
+
   test('shows and explains a state that was set on the page of another server', async () => {
     const [here, there] = [await open(alpha.url), await open(beta.url)]
     await here.getByLabel('Device', { exact: true }).fill('Custom:door')

@@ -12,7 +12,7 @@ export function Hints({
 }: SearchedProps & { readonly onChoose: (device: string) => void }): JSX.Element {
   const all = live.hints.map(({ extension, devices }) => {
     const names = devices.map(({ name }) => name)
-    const states = names.map((name) => live.devices.get(name)?.value)
+    const states = names.map((name) => live.states.devices.get(name)?.value)
     return { extension, names, states }
   })
   const found = all.filter(({ extension, names, states }) =>

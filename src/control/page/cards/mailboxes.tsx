@@ -5,7 +5,7 @@ import { valueText } from '../words.ts'
 import { cardClassOf, countOf, List, type SearchedProps } from './list.tsx'
 
 export function Mailboxes({ live, search }: SearchedProps): JSX.Element {
-  const all = live
+  const all = live.states
     .sorted('mwi')
     .map(({ key, value, by }) => ({ name: key, counts: value, server: live.nameOf(by) }))
   const found = all.filter(({ name, server }) => search({ names: [name], server }))

@@ -13,7 +13,7 @@ export function Values({
   tell,
 }: SearchedProps & { readonly tell: (sentence: string) => void }): JSX.Element {
   const [edited, setEdited] = useState<DatabaseValue>()
-  const all = live
+  const all = live.states
     .sorted('shared_db')
     .map(({ key, value, by }) => ({ key, value, server: live.nameOf(by) }))
   const found = all.filter(({ key, value, server }) => search({ names: [key, value], server }))
@@ -47,7 +47,7 @@ export function Values({
             </span>{' '}
             <small>
               <Name>{server}</Name>
-              {expiryNote(live.expiries.get(key))}
+              {expiryNote(live.states.expiries.get(key))}
               {live.canWrite && (
                 <>
                   {' · '}

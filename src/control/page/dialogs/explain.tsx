@@ -21,8 +21,8 @@ interface ExplainProps {
 }
 
 export function Explain({ device, live, onClose }: ExplainProps): JSX.Element {
-  const state = live.devices.get(device)?.value
-  const lastAt = live.lamp(device)?.lastAt
+  const state = live.states.devices.get(device)?.value
+  const lastAt = live.states.lamp(device)?.lastAt
   const path = pathOf(device)
 
   // `live.node` is replaced at each poll, which finds reports that leave the lamp as it is.

@@ -24,9 +24,9 @@ export function ValueEditor({ initial, live, tell, onClose }: ValueEditorProps):
 
   const isNew = initial.key === ''
   const key = isNew ? typedKey.trim() : initial.key
-  const present = live.stateOf('shared_db').get(key)?.value
+  const present = live.states.stateOf('shared_db').get(key)?.value
   const replacesUnseenValue = present !== undefined && (isNew || present !== initial.value)
-  const expiresAt = live.expiries.get(key)
+  const expiresAt = live.states.expiries.get(key)
 
   const save = async (): Promise<void> => {
     await send(`/db/${pathOf(key)}`, { method: 'PUT', form: { value } })
