@@ -14,7 +14,7 @@ const rooms = {
  * that all of them stand on.
  */
 const layers = ['network', 'feed', 'storage', 'membership', 'replication', 'inspection', 'runtime']
-const ground = ['environment', 'event-queue', 'options', 'telemetry', 'version', 'views']
+const ground = ['environment', 'event-queue', 'options', 'telemetry', 'version', 'views', 'waiting']
 
 /** Packages that only one room may use. */
 const owners = {

@@ -1,4 +1,5 @@
 /** Waits that a signal can cancel. */
+import { setMaxListeners } from 'node:events'
 import { LampfieldError } from '../model/error.ts'
 import { every, onAbort, type Clock } from './environment.ts'
 
@@ -67,6 +68,22 @@ export function waitUntil<Result>(
     })
     test()
   })
+}
+
+/** Runs work with one signal in place of several. `AbortSignal.any` leaks on long-lived ones. */
+export async function withAnyOf<Result>(
+  signals: readonly (AbortSignal | undefined)[],
+  work: (signal: AbortSignal) => Promise<Result>,
+): Promise<Result> {
+  const ended = new AbortController()
+  // Node.js would warn the application when the work waits for many members at once.
+  setMaxListeners(0, ended.signal)
+  for (const signal of signals) onAbort(signal, ended.signal, () => ended.abort())
+  try {
+    return await work(ended.signal)
+  } finally {
+    ended.abort()
+  }
 }
 
 /** Waits for work of the application, which may never end, until one of the signals is aborted. */

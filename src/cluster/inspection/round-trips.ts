@@ -33,6 +33,7 @@ export async function roundTrips(
       questionMs.push(clock.now() - askedAt)
     })
     await Promise.all(syncs)
+    if (signal.aborted) break
 
     const changedAt = clock.now()
     change(number)

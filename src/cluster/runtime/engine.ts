@@ -5,10 +5,14 @@
 import { resolve } from 'node:path'
 import type { AnyChannel } from '../../model/channel.ts'
 import { derivedEntityId, type EntityId } from '../../model/entity-id.ts'
+import { LampfieldError } from '../../model/error.ts'
 import type { Cancel } from '../environment.ts'
 import { EventQueue } from '../event-queue.ts'
 import { UndecodableError } from '../feed/codec.ts'
 import type { Goodbye } from '../feed/messages.ts'
+import { check, type Comparison } from '../inspection/check.ts'
+import { keysOnlyOf } from '../inspection/entries.ts'
+import { roundTrips } from '../inspection/round-trips.ts'
 import { labelOf, type Member } from '../membership/member.ts'
 import { interfaceEntityId } from '../network/identity.ts'
 import type { NetworkHandlers } from '../network/network.ts'
@@ -20,6 +24,8 @@ import { HandOver } from '../replication/sync/hand-over.ts'
 import { Reporter, type Listeners } from './reporter.ts'
 import { SelfDescription, type Role, type Run } from './self-description.ts'
 import type { NodeStore } from '../storage/node-store.ts'
+import type { RoundTripReport } from '../views.ts'
+import { throwIfAborted, withAnyOf } from '../waiting.ts'
 
 export interface LeaveOptions {
   readonly returnMs: number
@@ -184,9 +190,33 @@ export class Engine {
     return this.#input(() => this.parts.drain.wait())
   }
 
-  /** Publishes the waiting changes at once. */
-  commit(): void {
+  async check(signal: AbortSignal | undefined): Promise<Comparison> {
+    // The check covers all earlier writes, also those that wait for their commit.
     this.#input(() => this.parts.gossip.commitAll())
+    const comparison = await withAnyOf([signal, this.leaving], (ended) => check(this.parts, ended))
+    throwIfAborted(signal)
+    return comparison
+  }
+
+  /** Measures with a device of its own, which is gone afterwards. */
+  async roundTrips(
+    channel: AnyChannel,
+    changes: number,
+    signal: AbortSignal | undefined,
+  ): Promise<RoundTripReport> {
+    const device = `Custom:lampfield-bench-${this.parts.memberlist.self.peer}`
+    const change = (number: number): void => {
+      void this.set(channel, device, number % 2 === 0 ? 'INUSE' : 'NOT_INUSE', { kept: false })
+    }
+    const report = await withAnyOf([signal, this.leaving], (ended) =>
+      roundTrips(this.parts, { changes, change, signal: ended }),
+    )
+    if (this.leaving.aborted)
+      throw new LampfieldError('not-running', 'the node stopped during the measurement')
+
+    await this.withdraw(channel, device, 'clean-up')
+    throwIfAborted(signal)
+    return report
   }
 
   /** Publishes the description of this node, if it has changed. */
@@ -205,15 +235,28 @@ export class Engine {
     this.#setSeeds()
   }
 
-  /** See `Departures.forget`. */
-  forget(server: string): EntityId[] | undefined {
-    const { departures, roster } = this.parts
+  /** Forgets a server and its mailboxes. Resolves with whether either was known. */
+  async forget(server: string): Promise<boolean> {
+    const { settings, departures, roster, replica } = this.parts
     const entities = departures.forget(server, roster.servers)
-    if (entities === undefined) return undefined
+    if (entities !== undefined) {
+      this.describe()
+      this.#input(() => this.#sweepMembers())
+    }
 
-    this.describe()
-    this.#input(() => this.#sweepMembers())
-    return entities
+    // Of a server that this node has never met, only the entity ID in its values is known.
+    const authors = entities ?? [server.toLowerCase()]
+    const withdrawals = [...replica.states.values()].flatMap((state) => {
+      const { channel } = state
+      const canWrite =
+        settings.channels.get(channel.name)?.publish === true && !this.leaving.aborted
+      const keys =
+        canWrite && channel.isForgottenWithServer === true
+          ? keysOnlyOf(this.parts, state, authors)
+          : []
+      return keys.map((key) => this.withdraw(channel, key, 'clean-up'))
+    })
+    return (await Promise.all(withdrawals)).includes(true) || entities !== undefined
   }
 
   // Inputs of the network
