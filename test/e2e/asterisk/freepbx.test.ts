@@ -253,12 +253,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('asterisk status asks for the setup when the members of ring groups have changed', async () => {
+  test('asterisk status asks for no setup when the members of ring groups have changed', async () => {
     for (const grouped of [[100, 101], []]) {
       await applyConfig(a!, { ...berlin, grouped })
-      expect(await a!.run('lampfield asterisk status || true')).toContain('must run again')
-
-      await a!.run('lampfield asterisk setup')
       expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
     }
   })
