@@ -184,6 +184,13 @@ describe('asterisk setup with a scripted console', () => {
     })
   })
 
+  test('points to the Admin menu of FreePBX if a module is disabled', async () => {
+    const { setup } = makeFreepbxSite({
+      'modules.conf': '[modules]\nautoload=yes\nnoload=res_pjsip_publish_asterisk.so\n',
+    })
+    expect((await setup(['--yes'])).err).toContain('Admin > Asterisk Modules')
+  })
+
   test('points to the FreePBX GUI if there is no UDP transport', async () => {
     const { at, setup } = makeSite('#include pjsip_custom.conf\n', 5060, 'tcp')
     writeFileSync(at('etc/extensions.conf'), '#include extensions_additional.conf\n')
