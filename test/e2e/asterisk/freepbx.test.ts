@@ -13,6 +13,7 @@ import {
   freepbx,
   generatedFiles,
   installPackage,
+  resetPermissions,
   type FreepbxOptions,
 } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
@@ -80,6 +81,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     ;[a, b] = await startPbxServers(life, [freepbx(berlin), freepbx(paris)])
     file = await buildDebianPackage()
     for (const server of [a!, b!]) await installPackage(server, file)
+    await a!.run("printf 'username = node\\npassword = secret\\n' >>/etc/lampfield/lampfield.conf")
     before = await filesOf(a!)
     // An Asterisk that polls its mailboxes is asked a second question: these servers share their
     // voicemail storage.
@@ -239,10 +241,17 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('apt, asterisk status and check ask a server with the dialplan of 0.6.0 to run the setup again', async () => {
-    const upgrade = (): Promise<string> =>
-      a!.run(`DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${file} </dev/null`)
+  const upgrade = (): Promise<string> =>
+    a!.run(`DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${file} </dev/null`)
+
+  test('apt asks for no setup when FreePBX has only reset the mode of a file', async () => {
+    await a!.run(resetPermissions)
+
+    expect(await a!.run('lampfield asterisk setup --dry-run')).toContain('keep other users from')
     expect(await upgrade()).not.toContain('run again')
+  })
+
+  test('apt, asterisk status and check ask a server with the dialplan of 0.6.0 to run the setup again', async () => {
     const release060 = (await bundleRevision('aa0db69')).slice(root.length)
     await a!.run(`node /srv${release060} asterisk setup --yes`)
     expect(await upgrade()).toContain('The setup must run again')

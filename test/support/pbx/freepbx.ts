@@ -99,6 +99,9 @@ table inet freepbx {
   }
 }`
 
+/** FreePBX does this at each start. */
+export const resetPermissions = 'chown -R asterisk: /etc/asterisk; chmod 664 /etc/asterisk/*.conf'
+
 /** FreePBX creates these files empty, and never writes into them. */
 const customFiles = [
   'extensions_custom.conf',
