@@ -14,12 +14,12 @@ import { paint } from '../terminal.ts'
 import { Transaction } from './apply/transaction.ts'
 import { checkHints } from './check/hints.ts'
 import { checkQueueMembers } from './check/queues.ts'
-import { confirmPlan, printFailure, printPlan, printSuccess } from './dialog.ts'
+import { confirmPlan, printFailure, printNotes, printPlan, printSuccess } from './dialog.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 import { ifServed, readBoundAddress } from './inspect/running-node.ts'
 import { planSetup, planUndo, type Plan } from './plan/plan.ts'
-import { verifyCluster } from './verify/cluster.ts'
+import { readCluster, verifyCluster } from './verify/cluster.ts'
 
 /**
  * Connects the Asterisk on this machine with its node, or disconnects them with `--undo`. It is
@@ -36,7 +36,12 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
   let plan = await planSetup(await inspectAsterisk(), node, { boundAddress })
   assertApplicable(plan)
   printPlan(stdout, plan)
-  if (options['dryRun'] !== undefined) return true
+  if (options['dryRun'] !== undefined) {
+    plan.findings.notes.push(...(await notesOnHints(plan)))
+    // Scripts compare the standard output of a dry run with "No file needs a change."
+    printNotes(terminal.stderr, plan, await ifServed(readCluster(client)))
+    return true
+  }
 
   if (options['yes'] === undefined && needsConfirmation(plan, node)) {
     const choices = await confirmPlan(terminal, plan)

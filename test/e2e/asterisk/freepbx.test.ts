@@ -213,6 +213,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(outputs[1]).toMatch(/note: PJSIP\/300 .*pbx1, pbx2/)
     await until(async () => (await a!.run('lampfield explain PJSIP/300')).includes('pbx1, pbx2'))
     expect(await a!.run('lampfield explain PJSIP/200')).not.toContain('pbx1, pbx2')
+    expect(await b!.run('lampfield asterisk setup --dry-run 2>&1')).toContain('note: PJSIP/300')
   })
 
   test('a server behind the FreePBX firewall is reported with the remedy', async () => {
