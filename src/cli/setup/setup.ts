@@ -7,14 +7,16 @@
  * 4. `apply` writes the draft to the disk, reloads Asterisk and restarts the node.
  * 5. `verify` tests the result. If it finds a problem, `apply` rolls back.
  */
+import { DeviceFilter } from '../../asterisk/state/device-context.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import { CommandError } from '../command-error.ts'
 import type { Call } from '../commands/command.ts'
 import { paint } from '../terminal.ts'
 import { Transaction } from './apply/transaction.ts'
-import { checkHints } from './check/hints.ts'
+import { checkHintSpelling, checkPerServerHints } from './check/hints.ts'
 import { checkQueueMembers } from './check/queues.ts'
 import { confirmPlan, printFailure, printNotes, printPlan, printSuccess } from './dialog.ts'
+import { readHints } from './inspect/dialplan.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 import { ifServed, readBoundAddress } from './inspect/running-node.ts'
@@ -37,7 +39,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
   assertApplicable(plan)
   printPlan(stdout, plan)
   if (options['dryRun'] !== undefined) {
-    plan.findings.notes.push(...(await notesOnHints(plan)))
+    plan.findings.notes.push(...(await notesOnHints(plan, node)))
     // Scripts compare the standard output of a dry run with "No file needs a change."
     printNotes(terminal.stderr, plan, await ifServed(readCluster(client)))
     return true
@@ -56,7 +58,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
     assertApplicable(plan)
   }
 
-  plan.findings.notes.push(...(await notesOnHints(plan)))
+  plan.findings.notes.push(...(await notesOnHints(plan, node)))
   const problems = await new Transaction(plan, client, stdout).connect()
   if (problems.length > 0) printFailure(stdout, problems)
   else printSuccess(stdout, plan, await verifyCluster(client))
@@ -80,9 +82,11 @@ async function disconnect({ options, terminal, client }: Call, node: NodeConf): 
   return problems.length === 0
 }
 
-async function notesOnHints({ settings }: Plan): Promise<string[]> {
+async function notesOnHints({ settings }: Plan, node: NodeConf): Promise<string[]> {
   try {
-    return await checkHints(settings)
+    const hints = await readHints()
+    const filter = new DeviceFilter(settings, node.isSharedSwitch)
+    return [...checkHintSpelling(hints, settings), ...checkPerServerHints(hints, filter, node.file)]
   } catch (error) {
     if (!(error instanceof CommandError)) throw error
     return [`The hints were not checked: ${error.message}`]

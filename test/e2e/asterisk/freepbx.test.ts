@@ -116,6 +116,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
   })
 
   test('each server has its own switches, parking slots, page groups and trunks', async () => {
+    expect(outputs[0]).not.toContain('To keep them local')
     await call(a!, 'Local/*2810@from-internal')
     await shows(a!, '*2810', 'InUse')
     for (const device of ['TC1', 'PAGE700']) {

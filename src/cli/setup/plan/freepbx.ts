@@ -18,7 +18,7 @@ import { canMatchMembers, membersContext, pickupDialplan, type MemberMatch } fro
  * a queue 400 of its own, and can have a trunk or a conference with the same name as another one.
  * Of a queue, only the pauses of its agents matter elsewhere.
  */
-const devicesLocal =
+export const freepbxDevicesLocal =
   '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE|PAGE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
 
 /** Plans the dialplan, and returns the settings that the node needs with it. */
@@ -35,7 +35,7 @@ export function planFreepbx(
   preserveCustomSteps(editor, freepbx, settings)
 
   const users = [...unusualPhones].map(([user, phones]) => `${user}, ${phones.join('&')}`)
-  return [['devices_local', devicesLocal], ...users.map((user) => ['user', user] as const)]
+  return [['devices_local', freepbxDevicesLocal], ...users.map((user) => ['user', user] as const)]
 }
 
 /** Falls back to a list of members if the pattern in the draft would break a custom extension. */
