@@ -49,6 +49,10 @@ export async function confirmPlan(
   }
 }
 
+export function printWarnings(stdout: Output, notes: readonly string[]): void {
+  for (const note of notes) stdout.write(`${paint(stdout, `note: ${note}`, 'yellow')}\n`)
+}
+
 export function printFailure(stdout: Output, problems: readonly string[]): void {
   stdout.write(`${paint(stdout, 'The setup failed, and has restored all files.', 'red')}\n`)
   for (const problem of problems) stdout.write(`problem: ${problem}\n`)

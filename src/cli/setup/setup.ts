@@ -8,14 +8,21 @@
  * 5. `verify` tests the result. If it finds a problem, `apply` rolls back.
  */
 import { DeviceFilter } from '../../asterisk/state/device-context.ts'
-import type { ControlClient } from '../../control/client/client.ts'
 import { CommandError } from '../command-error.ts'
 import type { Call } from '../commands/command.ts'
-import { paint } from '../terminal.ts'
+import { readOwnMailboxes, withdrawMailboxes } from './apply/mailboxes.ts'
+import { readSharedSwitches, storeSwitches } from './apply/switches.ts'
 import { Transaction } from './apply/transaction.ts'
 import { checkHintSpelling, checkPerServerHints } from './check/hints.ts'
 import { checkQueueMembers } from './check/queues.ts'
-import { confirmPlan, printFailure, printNotes, printPlan, printSuccess } from './dialog.ts'
+import {
+  confirmPlan,
+  printFailure,
+  printNotes,
+  printPlan,
+  printSuccess,
+  printWarnings,
+} from './dialog.ts'
 import { readHints } from './inspect/dialplan.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
@@ -70,16 +77,21 @@ async function disconnect({ options, terminal, client }: Call, node: NodeConf): 
   const plan = planUndo(await inspectAsterisk(), node)
   assertApplicable(plan)
   printPlan(stdout, plan)
-  for (const note of await checkQueueMembers(client, node.settings.name)) {
-    stdout.write(`${paint(stdout, `note: ${note}`, 'yellow')}\n`)
-  }
+  printWarnings(stdout, await checkQueueMembers(client, node.settings.name))
   if (options['dryRun'] !== undefined) return true
 
-  await withdrawMailboxes(client)
+  const mailboxes = await readOwnMailboxes(client)
+  const switches = await readSharedSwitches(client, node)
   const problems = await new Transaction(plan, client, stdout).disconnect()
-  if (problems.length > 0) printFailure(stdout, problems)
-  else stdout.write('Asterisk and Lampfield are not connected any more.\n')
-  return problems.length === 0
+  if (problems.length > 0) {
+    printFailure(stdout, problems)
+    return false
+  }
+
+  await storeSwitches(plan.pbx, switches)
+  printWarnings(stdout, await withdrawMailboxes(client, mailboxes))
+  stdout.write('Asterisk and Lampfield are not connected any more.\n')
+  return true
 }
 
 async function notesOnHints({ settings }: Plan, node: NodeConf): Promise<string[]> {
@@ -102,13 +114,4 @@ function needsConfirmation({ pbx, draft, isStorageUnknown }: Plan, node: NodeCon
   const isOwn = (file: string): boolean => pbx.isGenerated(file) || file === node.file
   const isUpdate = draft.changes.every(({ file, before }) => before !== undefined && isOwn(file))
   return !isUpdate || isStorageUnknown
-}
-
-/** The other servers would retain the message counts of this one, and nothing would correct them. */
-async function withdrawMailboxes(client: ControlClient): Promise<void> {
-  for (const { name } of (await ifServed(client.mailboxes())) ?? []) {
-    const { entries } = await client.explain('mwi', name)
-    const [newest] = entries.toSorted((a, b) => b.time - a.time)
-    if (newest?.status === 'self') await client.unsetMailbox(name)
-  }
 }

@@ -282,12 +282,36 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await shows(a!, '200', 'Idle')
   })
 
-  test('--undo restores all files', async () => {
-    await a!.run(
-      "sed -i '/reducers/,$d' /etc/lampfield/lampfield.conf; echo >/etc/asterisk/queues_post_custom.conf -n",
-    )
-    expect(await a!.run('lampfield asterisk setup --undo')).toContain('not connected any more')
-    expect(await filesOf(a!)).toBe(before)
-    expect(await lamp(a!, '200')).toBe('Unknown')
+  describe('--undo, after the other server has ended the night mode of this one', () => {
+    let output = ''
+
+    beforeAll(async () => {
+      await a!.console('devstate change Custom:DAYNIGHT10 INUSE')
+      await until(async () => (await route(b!)) === 'night')
+      await arrived(a!, b!)
+      await call(b!, 'Local/*2810@from-internal')
+      await until(async () => (await route(a!)) === 'day')
+
+      await a!.run(
+        "sed -i '/reducers/,$d' /etc/lampfield/lampfield.conf; echo >/etc/asterisk/queues_post_custom.conf -n",
+      )
+      output = await a!.run('lampfield asterisk setup --undo')
+    })
+
+    test('restores all files', async () => {
+      expect(output).toContain('not connected any more')
+      expect(await filesOf(a!)).toBe(before)
+      expect(await lamp(a!, '200')).toBe('Unknown')
+    })
+
+    test('leaves the night lamp off, also after a restart of Asterisk', async () => {
+      // Asterisk saves its database once a second.
+      await pass(2000)
+      await a!.killAsterisk()
+      await a!.startAsterisk()
+
+      expect(await route(a!)).toBe('day')
+      expect(await lamp(a!, '*2810')).toBe('Idle')
+    })
   })
 })
