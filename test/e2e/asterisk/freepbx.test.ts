@@ -314,4 +314,26 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
       expect(await lamp(a!, '*2810')).toBe('Idle')
     })
   })
+
+  describe('apt remove without --undo', () => {
+    const remove = (): Promise<string> => b!.run('apt-get remove -y lampfield </dev/null')
+
+    test('warns of queue members that become invalid, and of shared switches', async () => {
+      await b!.console(
+        'queue add member Local/100@from-queue/n to 400 penalty 0 as Bob state_interface hint:100@lampfield',
+      )
+
+      const output = await remove()
+
+      expect(output).toMatch(/In the queue 400, the member Bob .* will be invalid/)
+      expect(output).toContain('note: A shared switch')
+    })
+
+    test('succeeds while Asterisk is down, and says that it could not check', async () => {
+      await b!.killAsterisk()
+      await b!.run(`dpkg --install /srv/${file}`)
+
+      expect(await remove()).toContain('The queues were not checked')
+    })
+  })
 })
