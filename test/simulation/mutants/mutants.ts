@@ -360,7 +360,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a new server does not tell its neighbours that it is fetching',
       invariant: 19,
-      find: "isFetching ? 'fetching'",
+      find: "needsSeed || sources.some(isSending) ? 'fetching'",
       replace: "false ? 'fetching'",
       seed: 2,
     },
