@@ -72,9 +72,9 @@ export function* remoteProblems(node: Node): Generator<Symptom> {
       entity,
       server: name,
     } as const
-    if (facts['booting'] === undefined)
+    if (facts['booting'] === undefined) {
       yield { ...about, message: `Asterisk on ${name} does not respond.` }
-    else yield { ...about, severity: 'note', message: `Asterisk on ${name} has not started yet.` }
+    } else yield { ...about, severity: 'note', message: `Asterisk on ${name} has not started yet.` }
   }
 }
 

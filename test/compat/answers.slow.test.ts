@@ -190,8 +190,9 @@ async function record(t: TestContext, daemon: string, program: typeof run) {
     writeFileSync(join(data, 'conf'), `[general]\n${content}\n`, 'latin1')
     note(content, await ask('config', 'check', join(data, 'conf')))
   }
-  for (const line of requests)
+  for (const line of requests) {
     note(line, `${await send(data, line)}\n${await send(data, 'GET /db/a/b')}`)
+  }
   return answers
 }
 

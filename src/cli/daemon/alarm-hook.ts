@@ -63,8 +63,9 @@ export class AlarmHook {
 
 function noticeOf(node: Node, condition: Condition, phase: Phase): Notice {
   const { kind, server } = condition
-  if (kind !== 'server-dead' || phase === 'begun')
+  if (kind !== 'server-dead' || phase === 'begun') {
     return { kind, phase, server, sentence: sentenceOf(condition) }
+  }
 
   const isBack = node.members().some(({ name, status }) => name === server && status !== 'left')
   const sentence = isBack ? `${server} is back.` : `${server} has left the cluster.`

@@ -40,8 +40,9 @@ export class ReplicaComparison {
     for (const [channel, { buckets }] of this.node.lasting.registers) {
       // A response leaves out the channels that are equal.
       const theirSums = groups.find((each) => each.channel === channel)?.sums ?? buckets.groupSums
-      if (!this.#takeTree(channel, buckets, theirSums))
+      if (!this.#takeTree(channel, buckets, theirSums)) {
         findings.push({ kind: 'lasting-values', channel })
+      }
     }
     return findings
   }
@@ -68,8 +69,9 @@ export class ReplicaComparison {
     const server = description.name
     const target = this.#targets.get(peer) ?? Math.max(length, feed.length)
     if (target === 'reached') return undefined
-    if (feed.isActive !== isActive)
+    if (feed.isActive !== isActive) {
       return { kind: isActive ? 'inactive-here' : 'inactive-there', server }
+    }
 
     const isReached = !isActive || Math.min(length, feed.length) >= target
     this.#targets.set(peer, isReached ? 'reached' : target)

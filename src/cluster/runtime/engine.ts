@@ -211,8 +211,9 @@ export class Engine {
     const report = await withAnyOf([signal, this.leaving], (ended) =>
       roundTrips(this.parts, { changes, change, signal: ended }),
     )
-    if (this.leaving.aborted)
+    if (this.leaving.aborted) {
       throw new LampfieldError('not-running', 'the node stopped during the measurement')
+    }
 
     await this.withdraw(channel, device, 'clean-up')
     throwIfAborted(signal)

@@ -125,8 +125,9 @@ export class Monitor {
     this.#announce(condition, phase)
 
     const { kind } = condition
-    if (isLibraryKind(kind))
+    if (isLibraryKind(kind)) {
       this.listeners.emit('alarm', { ...alarmOf({ ...condition, kind }), phase })
+    }
   }
 
   /** An alarm is resolved with the message with which it began, so that a reader can pair the two. */

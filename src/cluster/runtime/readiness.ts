@@ -126,8 +126,9 @@ export class Readiness {
       telemetry.debug(`this node is ready after ${Math.round(clock.now() - this.#startedAt)} ms`)
       return
     }
-    if (this.#wait.reason !== before?.reason)
+    if (this.#wait.reason !== before?.reason) {
       telemetry.debug(`this node waits for ${this.waitingFor}`)
+    }
     this.#askAgain(this.#wait)
   }
 

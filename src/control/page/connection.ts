@@ -134,8 +134,9 @@ export class Connection {
 
   async #askExpiries(): Promise<void> {
     const { size } = this.states.stateOf('shared_db')
-    if (size === 0 || performance.now() - this.#askedAt.expiries < size * expiriesEveryMsPerValue)
+    if (size === 0 || performance.now() - this.#askedAt.expiries < size * expiriesEveryMsPerValue) {
       return
+    }
     this.#askedAt.expiries = performance.now()
     const values = await ask<DatabaseValue[]>('/db?expiring=true').catch((error: unknown) =>
       logFailure('the expiry times were not loaded', error),

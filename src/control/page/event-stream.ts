@@ -81,12 +81,16 @@ export class EventStream {
         case 'end':
           this.close()
           return this.handlers.onStatus('lost')
-        default:
+        case 'change':
+        case 'entry':
+        case 'member':
+        case 'alarm':
           return this.handlers.onEvent(event, { isPast })
       }
     }
-    for (const type of ['change', 'member', 'alarm', 'snapshot', 'reset', 'end'])
+    for (const type of ['change', 'member', 'alarm', 'snapshot', 'reset', 'end']) {
       source.addEventListener(type, onMessage)
+    }
   }
 }
 

@@ -73,8 +73,9 @@ interface LegendProps {
 /** How many lamps are in each state. A click shows only these. */
 function Legend({ live, chosen, onChoose }: LegendProps): JSX.Element {
   const counts = new Map<unknown, number>()
-  for (const { value } of live.states.devices.values())
+  for (const { value } of live.states.devices.values()) {
     counts.set(value, (counts.get(value) ?? 0) + 1)
+  }
   counts.set(lastKnown, live.states.sortedDevices.length - live.states.devices.size)
   return (
     <div class="bar legend" role="group" aria-label="Show only one state">

@@ -26,6 +26,7 @@ import { until } from '../../support/wait.ts'
 
 const directory = makeDirectory()
 const entityId = '02:00:00:00:00:01'
+const numbersDb = defineChannel({ name: 'shared_db', value: isFiniteNumber })
 
 class Daemon {
   readonly home = mkdtempSync(join(directory, 'home-'))
@@ -271,13 +272,12 @@ const causes: Partial<Record<ConditionKind, Cause>> = {
   'heartbeat-differs': byNode({ heartbeatMs: 900 }),
   'channel-differs': byNode({ latestDevices: ['Custom:night'] }),
   'entry-limit': byNode({}, 'entries_max = 1000', async (node) => {
-    for (let number = 0; number < 950; number += 1)
+    for (let number = 0; number < 950; number += 1) {
       await node.set('device_state', `PJSIP/${number}`, 'INUSE')
+    }
   }),
-  'value-refused': byNode(
-    { channels: [defineChannel({ name: 'shared_db', value: isFiniteNumber })] },
-    '',
-    (node) => node.set('shared_db' as string, 'desk/104', 5001),
+  'value-refused': byNode({ channels: [numbersDb] }, '', (node) =>
+    node.set(numbersDb, 'desk/104', 5001),
   ),
 }
 
@@ -299,7 +299,8 @@ describe('invariant 21: all surfaces of a daemon', () => {
     if (kind !== 'joining') await until(async () => (await daemon.client.node()).joined === true)
     const condition = (await daemon.find(kind))!
     const { server } = condition
-    const sentence = sentenceOf(condition)
+    // Each retry of LevelDB fails at another file, and the log and the hook have the first message.
+    const sentence = sentenceOf(condition).replace(/\(IO error.*/, '')
     const [code, label] = severity === 'note' ? [0, 'note'] : [1, 'alarm']
 
     // A dead server has a line of its own in a check, and a banner of its own.

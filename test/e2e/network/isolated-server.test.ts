@@ -158,7 +158,9 @@ describe('an isolated server', () => {
     cut.plug(cut.hosts[0]!)
     for (const server of servers.slice(2)) {
       await server.until(hasJoined, 2)
-      expect(await server.run(({ warnings }) => warnings)).toEqual([])
+      expect(await server.run(({ warnings }) => warnings)).toEqual([
+        expect.stringContaining('behind a network partition'),
+      ])
     }
   })
 

@@ -110,8 +110,9 @@ export class Trial {
   async start(servers: readonly VirtualServer[]): Promise<void> {
     for (const server of servers) {
       const prepare = async (): Promise<void> => {
-        for (const lamp of this.#lampsOf(server))
+        for (const lamp of this.#lampsOf(server)) {
           await server.node.set('device_state', lamp, 'INUSE')
+        }
       }
       await server.start({ prepare }, (node) => this.#countFlickers(node))
       this.#running.add(server)

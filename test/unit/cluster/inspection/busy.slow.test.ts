@@ -10,8 +10,9 @@ const channels = ['device_state', 'shared_db']
 async function startSites(perSecond: number, keyCount: number, options: NodeOptions[] = []) {
   const cluster = new VirtualCluster({ seed: 1 })
   for (const name of ['server2', 'server3']) cluster.hub.line([name], { roundTripMs: 80 })
-  for (const index of [0, 1, 2])
+  for (const index of [0, 1, 2]) {
     await cluster.add(1, { channels, peers: ['server1'], ...options[index] })
+  }
   await cluster.pass(5000)
 
   const work = (server: VirtualServer, turn: number): void => {
@@ -64,8 +65,9 @@ describe('invariant 20: a healthy cluster', () => {
   test('is settled when the earlier writes have arrived', async () => {
     const servers = await startSites(30, 200)
     const [{ cluster, node }] = servers
-    for (let number = 0; number < 3000; number += 1)
+    for (let number = 0; number < 3000; number += 1) {
       void node.set('shared_db', `book/${number}`, 'Ann')
+    }
 
     await cluster.letRun(node.settled())
     for (const each of servers) expect(each.node.list('shared_db', 'book/*')).toHaveLength(3000)

@@ -69,8 +69,9 @@ describe('invariant 21: the alarm for a dead server', () => {
       expect(conditionsOn(a)).toEqual(['alarm server-dead server3'])
 
       const events: MemberEvent[] = []
-      for (const { node } of [a, b])
+      for (const { node } of [a, b]) {
         node.addEventListener('member', ({ detail }) => events.push(detail))
+      }
       await b.node.forget('server3')
       await cluster.pass(3000)
       const event = { name: 'server3', from: 'dead', to: 'left' }

@@ -36,8 +36,9 @@ async function startJob(cluster: VirtualCluster, options: NodeOptions = {}) {
 }
 
 async function write({ node }: VirtualServer, count: number, signal?: AbortSignal): Promise<void> {
-  for (const number of numbers(count))
+  for (const number of numbers(count)) {
     await node.set(db, `cidname/${number}`, 'Ann Example', { signal })
+  }
 }
 
 async function stopMs(server: VirtualServer): Promise<number> {
