@@ -49,20 +49,22 @@ export async function confirmPlan(
   }
 }
 
+export function printWarnings(stdout: Output, notes: readonly string[]): void {
+  for (const note of notes) stdout.write(`${paint(stdout, `note: ${note}`, 'yellow')}\n`)
+}
+
 export function printFailure(stdout: Output, problems: readonly string[]): void {
   stdout.write(`${paint(stdout, 'The setup failed, and has restored all files.', 'red')}\n`)
   for (const problem of problems) stdout.write(`problem: ${problem}\n`)
 }
 
 export function printSuccess(stdout: Output, plan: Plan, cluster: ClusterReport): void {
-  const { agreed, alarms, notes } = cluster.check
+  const { agreed, alarms } = cluster.check
   stdout.write(`${paint(stdout, headlineOf(cluster), 'green')}\n`)
-  for (const alarm of alarms) {
-    stdout.write(`${agreed ? `note: ${alarm}` : paint(stdout, `alarm: ${alarm}`, 'red')}\n`)
+  if (!agreed) {
+    for (const alarm of alarms) stdout.write(`${paint(stdout, `alarm: ${alarm}`, 'red')}\n`)
   }
-
-  if (plan.pbx.isFreepbx && cluster.isBehindFirewall) stdout.write(`note: ${firewallNote}\n`)
-  for (const note of [...notes, ...plan.findings.notes]) stdout.write(`note: ${note}\n`)
+  printNotes(stdout, plan, cluster)
 
   if (!cluster.hasKey) {
     stdout.write(
@@ -70,6 +72,20 @@ export function printSuccess(stdout: Output, plan: Plan, cluster: ClusterReport)
         'Create a key, and add servers with it: lampfield invite\n',
     )
   }
+}
+
+/** There is no report on the cluster while the node is down. */
+export function printNotes(output: Output, plan: Plan, cluster: ClusterReport | undefined): void {
+  const ofCluster = cluster === undefined ? [] : notesOnCluster(plan, cluster)
+  for (const note of [...ofCluster, ...plan.findings.notes]) output.write(`note: ${note}\n`)
+}
+
+function notesOnCluster({ pbx }: Plan, { check, isBehindFirewall }: ClusterReport): string[] {
+  return [
+    ...(check.agreed ? check.alarms : []),
+    ...(pbx.isFreepbx && isBehindFirewall ? [firewallNote] : []),
+    ...check.notes,
+  ]
 }
 
 function headlineOf({ others, check }: ClusterReport): string {

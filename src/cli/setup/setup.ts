@@ -7,19 +7,28 @@
  * 4. `apply` writes the draft to the disk, reloads Asterisk and restarts the node.
  * 5. `verify` tests the result. If it finds a problem, `apply` rolls back.
  */
-import type { ControlClient } from '../../control/client/client.ts'
+import { DeviceFilter } from '../../asterisk/state/device-context.ts'
 import { CommandError } from '../command-error.ts'
 import type { Call } from '../commands/command.ts'
-import { paint } from '../terminal.ts'
+import { readOwnMailboxes, withdrawMailboxes } from './apply/mailboxes.ts'
+import { readSharedSwitches, storeSwitches } from './apply/switches.ts'
 import { Transaction } from './apply/transaction.ts'
-import { checkHints } from './check/hints.ts'
+import { checkHintSpelling, checkPerServerHints } from './check/hints.ts'
 import { checkQueueMembers } from './check/queues.ts'
-import { confirmPlan, printFailure, printPlan, printSuccess } from './dialog.ts'
+import {
+  confirmPlan,
+  printFailure,
+  printNotes,
+  printPlan,
+  printSuccess,
+  printWarnings,
+} from './dialog.ts'
+import { readHints } from './inspect/dialplan.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { inspectAsterisk } from './inspect/running-asterisk.ts'
 import { ifServed, readBoundAddress } from './inspect/running-node.ts'
 import { planSetup, planUndo, type Plan } from './plan/plan.ts'
-import { verifyCluster } from './verify/cluster.ts'
+import { readCluster, verifyCluster } from './verify/cluster.ts'
 
 /**
  * Connects the Asterisk on this machine with its node, or disconnects them with `--undo`. It is
@@ -36,7 +45,12 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
   let plan = await planSetup(await inspectAsterisk(), node, { boundAddress })
   assertApplicable(plan)
   printPlan(stdout, plan)
-  if (options['dryRun'] !== undefined) return true
+  if (options['dryRun'] !== undefined) {
+    plan.findings.notes.push(...(await notesOnHints(plan, node)))
+    // Scripts compare the standard output of a dry run with "No file needs a change."
+    printNotes(terminal.stderr, plan, await ifServed(readCluster(client)))
+    return true
+  }
 
   if (options['yes'] === undefined && needsConfirmation(plan, node)) {
     const choices = await confirmPlan(terminal, plan)
@@ -51,7 +65,7 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
     assertApplicable(plan)
   }
 
-  plan.findings.notes.push(...(await notesOnHints(plan)))
+  plan.findings.notes.push(...(await notesOnHints(plan, node)))
   const problems = await new Transaction(plan, client, stdout).connect()
   if (problems.length > 0) printFailure(stdout, problems)
   else printSuccess(stdout, plan, await verifyCluster(client))
@@ -63,21 +77,28 @@ async function disconnect({ options, terminal, client }: Call, node: NodeConf): 
   const plan = planUndo(await inspectAsterisk(), node)
   assertApplicable(plan)
   printPlan(stdout, plan)
-  for (const note of await checkQueueMembers(client, node.settings.name)) {
-    stdout.write(`${paint(stdout, `note: ${note}`, 'yellow')}\n`)
-  }
+  printWarnings(stdout, await checkQueueMembers(client, node.settings.name))
   if (options['dryRun'] !== undefined) return true
 
-  await withdrawMailboxes(client)
+  const mailboxes = await readOwnMailboxes(client)
+  const switches = await readSharedSwitches(client, node)
   const problems = await new Transaction(plan, client, stdout).disconnect()
-  if (problems.length > 0) printFailure(stdout, problems)
-  else stdout.write('Asterisk and Lampfield are not connected any more.\n')
-  return problems.length === 0
+  if (problems.length > 0) {
+    printFailure(stdout, problems)
+    return false
+  }
+
+  await storeSwitches(plan.pbx, switches)
+  printWarnings(stdout, await withdrawMailboxes(client, mailboxes))
+  stdout.write('Asterisk and Lampfield are not connected any more.\n')
+  return true
 }
 
-async function notesOnHints({ settings }: Plan): Promise<string[]> {
+async function notesOnHints({ settings }: Plan, node: NodeConf): Promise<string[]> {
   try {
-    return await checkHints(settings)
+    const hints = await readHints()
+    const filter = new DeviceFilter(settings, node.isSharedSwitch)
+    return [...checkHintSpelling(hints, settings), ...checkPerServerHints(hints, filter, node.file)]
   } catch (error) {
     if (!(error instanceof CommandError)) throw error
     return [`The hints were not checked: ${error.message}`]
@@ -93,13 +114,4 @@ function needsConfirmation({ pbx, draft, isStorageUnknown }: Plan, node: NodeCon
   const isOwn = (file: string): boolean => pbx.isGenerated(file) || file === node.file
   const isUpdate = draft.changes.every(({ file, before }) => before !== undefined && isOwn(file))
   return !isUpdate || isStorageUnknown
-}
-
-/** The other servers would retain the message counts of this one, and nothing would correct them. */
-async function withdrawMailboxes(client: ControlClient): Promise<void> {
-  for (const { name } of (await ifServed(client.mailboxes())) ?? []) {
-    const { entries } = await client.explain('mwi', name)
-    const [newest] = entries.toSorted((a, b) => b.time - a.time)
-    if (newest?.status === 'self') await client.unsetMailbox(name)
-  }
 }

@@ -8,8 +8,9 @@ import { LampfieldError } from '../../model/error.ts'
 import { CommandError } from '../command-error.ts'
 import type { Flags } from '../configuration/configuration.ts'
 import type { Change } from '../files/draft.ts'
-import { checkHints } from './check/hints.ts'
+import { checkHintSpelling } from './check/hints.ts'
 import { checkLoopback } from './check/loopback.ts'
+import { readHints } from './inspect/dialplan.ts'
 import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
 import { planSetup, type Plan } from './plan/plan.ts'
@@ -35,7 +36,10 @@ export async function asteriskStatus(
   // If Asterisk hangs, each of the two waits for its timeout.
   const [causes, hints] = await Promise.all([
     diagnose(status, flags, env),
-    ifInspectable(() => checkHints(new NodeConf(flags, env).settings, consoleTimeoutMs)),
+    ifInspectable(async () => {
+      const { settings } = new NodeConf(flags, env)
+      return checkHintSpelling(await readHints(consoleTimeoutMs), settings)
+    }),
   ])
   return { ...status, problems: [...causes, ...hints, ...status.problems] }
 }

@@ -167,6 +167,15 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('three servers with Asterisk', (
     )
   })
 
+  test('an --undo that fails withdraws no mailbox', async () => {
+    await b.run('lampfield mwi set 301 1 0; mkdir /tmp/bin; ln -s /bin/false /tmp/bin/systemctl')
+
+    const output = await b.run('PATH=/tmp/bin:$PATH lampfield asterisk setup --undo || true')
+
+    expect(output).toContain('has restored all files')
+    expect(await b.run('lampfield mwi get 301 || true')).toContain('1 new')
+  })
+
   test('--undo withdraws only the mailboxes of this server', async () => {
     const messages = (mailbox: number): Promise<string> =>
       c.run(`lampfield mwi get ${mailbox} || true`)

@@ -20,6 +20,7 @@ const dialplan = [
   example('asterisk.md', 'PickupChan'),
   example('asterisk.md', '[agents]'),
   '[users]\nexten => 400,1,Queue(support)\n',
+  'exten => 401,hint,Queue:sales_avail\nexten => 701,hint,park:701@parkedcalls\n',
 ].join('')
 
 const endpoint = (name: string | number, context: string, contact = ''): string =>
@@ -47,7 +48,7 @@ const site = (
       trunks,
     ].join(''),
     'extensions.conf': dialplan.replace('pbx2', second),
-    'queues.conf': queues.replace('pbx2', second),
+    'queues.conf': `${queues.replace('pbx2', second)}[sales]\n`,
   },
 })
 
@@ -55,6 +56,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
   'two servers with the dialplan of the manual',
   () => {
     const life = fileLifetime()
+    let outputs: string[] = []
     let [a, b] = [] as unknown as [PbxServer, PbxServer]
     /** Only the first is at the first server. */
     let [caller, callee, agent, colleague] = [] as unknown as [Phone, Phone, Phone, Phone]
@@ -80,10 +82,15 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
         ),
       ])) as [PbxServer, PbxServer]
       for (const server of [a, b]) {
-        await server.write('/etc/lampfield/lampfield.conf', '[general]\nhttp = 127.0.0.1:8090\n')
+        await server.write(
+          '/etc/lampfield/lampfield.conf',
+          '[general]\nhttp = 127.0.0.1:8090\n[asterisk]\ndevices_local = ^Custom:door\n',
+        )
       }
       await b.run(`hostname ${second}`)
-      await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+      outputs = await Promise.all(
+        [a, b].map((server) => server.run('lampfield asterisk setup --yes')),
+      )
       ;[caller, callee, agent, colleague] = await Promise.all([
         Phone.plug(a, 100),
         Phone.plug(b, 101),
@@ -126,6 +133,27 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       await expect.poll(lamp).toBe('early')
       expect([await caller.dial('**101'), await call]).toEqual([200, 200])
       await until(() => !callee.isRinging)
+    })
+
+    test('the setup prints the line that keeps the hint of a queue local', async () => {
+      const freeAgents = (): Promise<string> => a.manager.get('EXTENSION_STATE(401@users)')
+      await a.console('queue add member PJSIP/100 to sales')
+      await b.console('queue add member PJSIP/103 to sales')
+      await expect.poll(freeAgents).toBe('NOT_INUSE')
+      await b.console('queue pause member PJSIP/103 queue sales')
+      await expect.poll(freeAgents).toBe('INUSE')
+
+      const [, hints, line] = /note: These hints .*?: (.*)\. To .*"(.*)"/.exec(outputs[0]!) ?? []
+      expect(hints).toBe('401@users (Queue:sales_avail), 701@users (park:701@parkedcalls)')
+      expect(line).toBe('devices_local = ^Custom:door|^Queue:(?!.+_pause_)|^park:')
+      expect(await a.run('lampfield asterisk status')).not.toContain('problem')
+
+      await a.run(
+        `sed -i 's/^devices_local.*/${line}/' /etc/lampfield/lampfield.conf; systemctl restart`,
+      )
+      await isConnected()
+      await expect.poll(freeAgents).toBe('NOT_INUSE')
+      expect(await a.run('lampfield asterisk setup --dry-run 2>&1')).not.toContain('These hints')
     })
 
     test('a queue skips a remote agent who is paused or ringing', async () => {

@@ -6,7 +6,7 @@ import { afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vi
 import { has } from '../../support/machine.ts'
 import { example } from '../../support/manual-pages.ts'
 import { during, pass, until } from '../../support/wait.ts'
-import { freepbx, type FreepbxOptions } from '../../support/pbx/freepbx.ts'
+import { freepbx, generatedFiles, type FreepbxOptions } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { hangUpAll, Phone } from '../../support/pbx/phone.ts'
 import { notifyMailbox } from '../../support/pbx/plain.ts'
@@ -37,8 +37,12 @@ const paris: FreepbxOptions = {
 const rome: FreepbxOptions = { extensions: [300, 301], phones: [300, 301], branch: '10.77.0.1' }
 
 /** The steps that Asterisk runs for a number. Each comes from the first extension that has it. */
-async function stepsOf(server: PbxServer, number: string): Promise<Map<number, string>> {
-  const listing = await server.run(`asterisk -rx "dialplan show ${number}@from-internal"`)
+async function stepsOf(
+  server: PbxServer,
+  number: string,
+  context = 'from-internal',
+): Promise<Map<number, string>> {
+  const listing = await server.run(`asterisk -rx "dialplan show ${number}@${context}"`)
   const steps = [...listing.matchAll(/ (\d+)\. (\w+\(.*\)) +\[/g)]
   return new Map(steps.reverse().map(([, priority, step]) => [Number(priority), step!]))
 }
@@ -52,6 +56,19 @@ async function dialplanOf(server: PbxServer): Promise<Map<string, Map<number, st
     dialplan.set(number, await stepsOf(server, number))
   }
   return dialplan
+}
+
+/** Applies another configuration to the dialplan until the test ends. */
+async function changeDialplan(server: PbxServer, options: FreepbxOptions): Promise<void> {
+  const file = '/etc/asterisk/extensions_additional.conf'
+  const load = async (content: string): Promise<void> => {
+    await server.write(file, content)
+    await server.console('dialplan reload')
+  }
+
+  const before = await server.run(`cat ${file}`)
+  onTestFinished(() => load(before))
+  await load(generatedFiles(options)['extensions_additional.conf']!)
 }
 
 /** Disables trunks until the test ends. */
@@ -185,6 +202,48 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
       expect(await call).toBe(200)
     })
 
+    test('a ring group that gets the number of a deleted member is picked up without a new setup', async () => {
+      const extensions = [100, 101, 102, 120]
+      await changeDialplan(a, { ...berlin, extensions, group: 110, grouped: [102, 120] })
+
+      const call = phone(100).dial('110')
+      await until(() => phone(102).isRinging && phone(120).isRinging)
+
+      expect(await phone(120).dial('**110')).toBe(200)
+      expect(await call).toBe(200)
+    })
+
+    test('a new member of a ring group is picked up on another server without a new setup', async () => {
+      await changeDialplan(b, { ...paris, grouped: [102] })
+
+      await pickUpCallFor('102')
+    })
+
+    test('a custom **55 in a later context keeps its steps, and the setup says what that costs', async () => {
+      const custom = '/etc/asterisk/extensions_custom.conf'
+      const before = await b.run(`cat ${custom}`)
+      const door = `exten => **55,1,NoOp()\n${' same => n,NoOp()\n'.repeat(2)} same => n,Answer()\n same => n,Wait(5)\n`
+      const status = (): Promise<string> => b.run('lampfield asterisk status || true')
+
+      await b.write(custom, `${before}\n[from-internal-custom]\ninclude => door\n[door]\n${door}`)
+      await changeDialplan(b, { ...paris, grouped: [102] })
+      expect(await status()).toMatch(/must run again.*\*\*55/)
+      expect(await b.run('lampfield asterisk setup')).toMatch(
+        /note: .*each change of a ring group.*\*\*55 at \S+extensions_custom.conf:8.*into \[from-internal-custom\]/,
+      )
+      expect(await phone(200).dial('**55')).toBe(200)
+      await hangUp()
+      await pickUpCallFor('102')
+      await hangUp()
+
+      await changeDialplan(b, paris)
+      expect(await status()).toContain('must run again')
+
+      await b.write(custom, `${before}\n[from-internal-custom]\n${door}`)
+      expect(await b.run('lampfield asterisk setup')).not.toContain('ring group')
+      expect(await phone(200).dial('**55')).toBe(200)
+    })
+
     test('the setup replaces no dialplan step but the hang-up after a failed Pickup()', async () => {
       const replaced: string[] = []
       for (const [number, steps] of await dialplanOf(a)) {
@@ -192,6 +251,11 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))(
         for (const [priority, step] of steps) {
           if (step === before.get(priority)) continue
           const previous = before.get(priority - 1)?.split('(')[0]
+          // Until Pickup() has failed, the original step runs as a subroutine.
+          if (previous !== 'Pickup' && step.includes('lampfield-own-step')) {
+            const subroutine = await stepsOf(a, number, 'lampfield-own-step')
+            if (subroutine.get(priority) === before.get(priority)) continue
+          }
           replaced.push(`${number}: ${before.get(priority)} after ${previous}`)
         }
       }

@@ -13,6 +13,7 @@ import {
   freepbx,
   generatedFiles,
   installPackage,
+  resetPermissions,
   type FreepbxOptions,
 } from '../../support/pbx/freepbx.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
@@ -80,6 +81,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     ;[a, b] = await startPbxServers(life, [freepbx(berlin), freepbx(paris)])
     file = await buildDebianPackage()
     for (const server of [a!, b!]) await installPackage(server, file)
+    await a!.run("printf 'username = node\\npassword = secret\\n' >>/etc/lampfield/lampfield.conf")
     before = await filesOf(a!)
     // An Asterisk that polls its mailboxes is asked a second question: these servers share their
     // voicemail storage.
@@ -114,6 +116,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
   })
 
   test('each server has its own switches, parking slots, page groups and trunks', async () => {
+    expect(outputs[0]).not.toContain('To keep them local')
     await call(a!, 'Local/*2810@from-internal')
     await shows(a!, '*2810', 'InUse')
     for (const device of ['TC1', 'PAGE700']) {
@@ -211,6 +214,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(outputs[1]).toMatch(/note: PJSIP\/300 .*pbx1, pbx2/)
     await until(async () => (await a!.run('lampfield explain PJSIP/300')).includes('pbx1, pbx2'))
     expect(await a!.run('lampfield explain PJSIP/200')).not.toContain('pbx1, pbx2')
+    expect(await b!.run('lampfield asterisk setup --dry-run 2>&1')).toContain('note: PJSIP/300')
   })
 
   test('a server behind the FreePBX firewall is reported with the remedy', async () => {
@@ -239,10 +243,17 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await b!.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('apt, asterisk status and check ask a server with the dialplan of 0.6.0 to run the setup again', async () => {
-    const upgrade = (): Promise<string> =>
-      a!.run(`DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${file} </dev/null`)
+  const upgrade = (): Promise<string> =>
+    a!.run(`DEBIAN_FRONTEND=noninteractive apt install -y --reinstall /srv/${file} </dev/null`)
+
+  test('apt asks for no setup when FreePBX has only reset the mode of a file', async () => {
+    await a!.run(resetPermissions)
+
+    expect(await a!.run('lampfield asterisk setup --dry-run')).toContain('keep other users from')
     expect(await upgrade()).not.toContain('run again')
+  })
+
+  test('apt, asterisk status and check ask a server with the dialplan of 0.6.0 to run the setup again', async () => {
     const release060 = (await bundleRevision('aa0db69')).slice(root.length)
     await a!.run(`node /srv${release060} asterisk setup --yes`)
     expect(await upgrade()).toContain('The setup must run again')
@@ -253,12 +264,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
   })
 
-  test('asterisk status asks for the setup when the members of ring groups have changed', async () => {
+  test('asterisk status asks for no setup when the members of ring groups have changed', async () => {
     for (const grouped of [[100, 101], []]) {
       await applyConfig(a!, { ...berlin, grouped })
-      expect(await a!.run('lampfield asterisk status || true')).toContain('must run again')
-
-      await a!.run('lampfield asterisk setup')
       expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
     }
   })
@@ -274,12 +282,58 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     await shows(a!, '200', 'Idle')
   })
 
-  test('--undo restores all files', async () => {
-    await a!.run(
-      "sed -i '/reducers/,$d' /etc/lampfield/lampfield.conf; echo >/etc/asterisk/queues_post_custom.conf -n",
-    )
-    expect(await a!.run('lampfield asterisk setup --undo')).toContain('not connected any more')
-    expect(await filesOf(a!)).toBe(before)
-    expect(await lamp(a!, '200')).toBe('Unknown')
+  describe('--undo, after the other server has ended the night mode of this one', () => {
+    let output = ''
+
+    beforeAll(async () => {
+      await a!.console('devstate change Custom:DAYNIGHT10 INUSE')
+      await until(async () => (await route(b!)) === 'night')
+      await arrived(a!, b!)
+      await call(b!, 'Local/*2810@from-internal')
+      await until(async () => (await route(a!)) === 'day')
+
+      await a!.run(
+        "sed -i '/reducers/,$d' /etc/lampfield/lampfield.conf; echo >/etc/asterisk/queues_post_custom.conf -n",
+      )
+      output = await a!.run('lampfield asterisk setup --undo')
+    })
+
+    test('restores all files', async () => {
+      expect(output).toContain('not connected any more')
+      expect(await filesOf(a!)).toBe(before)
+      expect(await lamp(a!, '200')).toBe('Unknown')
+    })
+
+    test('leaves the night lamp off, also after a restart of Asterisk', async () => {
+      // Asterisk saves its database once a second.
+      await pass(2000)
+      await a!.killAsterisk()
+      await a!.startAsterisk()
+
+      expect(await route(a!)).toBe('day')
+      expect(await lamp(a!, '*2810')).toBe('Idle')
+    })
+  })
+
+  describe('apt remove without --undo', () => {
+    const remove = (): Promise<string> => b!.run('apt-get remove -y lampfield </dev/null')
+
+    test('warns of queue members that become invalid, and of shared switches', async () => {
+      await b!.console(
+        'queue add member Local/100@from-queue/n to 400 penalty 0 as Bob state_interface hint:100@lampfield',
+      )
+
+      const output = await remove()
+
+      expect(output).toMatch(/In the queue 400, the member Bob .* will be invalid/)
+      expect(output).toContain('note: A shared switch')
+    })
+
+    test('succeeds while Asterisk is down, and says that it could not check', async () => {
+      await b!.killAsterisk()
+      await b!.run(`dpkg --install /srv/${file}`)
+
+      expect(await remove()).toContain('The queues were not checked')
+    })
   })
 })

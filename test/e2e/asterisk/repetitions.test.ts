@@ -185,4 +185,16 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with 200 phones eac
       (await b.run('lampfield check --others 1 || true')).includes('all agree'),
     )
   })
+
+  test('--undo leaves a shared switch as the other server has set it', async () => {
+    await a.console('devstate change Custom:night INUSE')
+    await show('Custom:night', 'INUSE')
+    await b.console('devstate change Custom:night NOT_INUSE')
+    await show('Custom:night', 'NOT_INUSE')
+
+    await a.run('lampfield asterisk setup --undo')
+
+    expect(await a.console('database get CustomDevstate night')).toContain('Value: NOT_INUSE')
+    await show('Custom:night', 'NOT_INUSE')
+  })
 })

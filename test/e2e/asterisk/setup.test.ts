@@ -312,7 +312,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     const stateOf = (extension: number): Promise<string> =>
       server.manager.get(`EXTENSION_STATE(${extension}@keys)`)
 
-    for (const command of ['setup --yes', 'status']) {
+    for (const command of ['setup --dry-run', 'setup --yes', 'status']) {
       expect((await attempt(`lampfield asterisk ${command}`)).match(/The hint .*/g)).toEqual([
         'The hint 0@keys does not follow other servers: write PJSIP/T2_101 instead of pjsip/T2_101.',
         'The hint 1@keys does not follow other servers: write Custom:door instead of custom:door.',
@@ -343,12 +343,15 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     expect(await attempt('lampfield asterisk status')).not.toContain('another address')
   })
 
-  test('notes that polled mailboxes can make an MWI lamp flicker', async () => {
+  test('notes that polled mailboxes can make an MWI lamp flicker, also in a dry run', async () => {
     await begin({ 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
 
-    expect(await attempt('lampfield asterisk setup --yes')).toMatch(
-      /note: .*flickers.*set pollmailboxes to no/,
-    )
+    const dryRun = await attempt('lampfield asterisk setup --dry-run')
+    const realRun = await attempt('lampfield asterisk setup --yes')
+
+    expect(realRun).toMatch(/note: .*flickers.*set pollmailboxes to no/)
+    expect(dryRun.match(/^note: .*/gm)).toEqual(realRun.match(/^note: .*/gm))
+    expect(await server.run('lampfield asterisk setup --dry-run')).toBe('No file needs a change.')
   })
 
   test('is requested by asterisk status after an ACL was added', async () => {

@@ -4,12 +4,18 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { cli, startNode, type CliResult, type StartedNode } from '../../support/cli.ts'
 import { freePort, makeDirectory } from '../../support/machine.ts'
+import { freepbx } from '../../support/pbx/freepbx.ts'
 import { until } from '../../support/wait.ts'
 
 const sites = makeDirectory()
 
 const modules =
   'res_sorcery_{config,memory,astdb} res_pjproject res_pjsip res_pjsip_{endpoint_identifier_ip,pubsub,outbound_publish,publish_asterisk}'
+
+const pickupListing = `  '_**.' =>  1. Macro(user-callerid)
+             2. Set(PICKUP_EXTEN=100)
+             3. Pickup(101)
+             4. Hangup()`
 
 /**
  * Files of an Asterisk and a node, and programs that stand for `asterisk` and `systemctl`. The
@@ -22,6 +28,7 @@ function makeSite(pjsipConf: string, asteriskPort = 5060, protocol = 'udp') {
   const asterisk = `echo "  Configuration directory:     ${at('etc')}"
 echo "Transport:  local                 ${protocol}      0      0  127.0.0.1:${asteriskPort}"
 printf '%s.so  Module  0  Running  core\\n' ${modules}
+[ "$2" != "dialplan show app-pickup" ] || echo "${pickupListing}"
 [ ! -e ${at('etc/pjsip_lampfield.conf')} ] || echo " Endpoint:  lampfield"`
   writeFileSync(at('bin/asterisk'), `#!/bin/bash\n${asterisk}\n`, { mode: 0o755 })
   writeFileSync(
@@ -55,6 +62,16 @@ printf '%s.so  Module  0  Running  core\\n' ${modules}
       readdirSync(at('etc')).map((name) => [name, readFileSync(at(`etc/${name}`), 'latin1')]),
     )
   return { at, setup, files }
+}
+
+/** A site with the files of FreePBX, and these in place of some. */
+function makeFreepbxSite(changed: Readonly<Record<string, string>>) {
+  const site = makeSite('[local]\ntype=transport\n')
+  const { 'pjsip.conf': _, ...files } = freepbx({ extensions: [100], grouped: [100] }).files
+  for (const [name, content] of Object.entries({ ...files, ...changed })) {
+    writeFileSync(site.at(`etc/${name}`), content)
+  }
+  return site
 }
 
 describe('asterisk setup with a scripted console', () => {
@@ -119,6 +136,59 @@ describe('asterisk setup with a scripted console', () => {
   test('adds its include to pjsip_custom.conf on FreePBX', async () => {
     const { setup } = makeSite('#include pjsip_custom.conf\n[local]\ntype=transport\n')
     expect((await setup([], 'n\n')).out).toContain('pjsip_custom.conf: add "#tryinclude')
+  })
+
+  describe('with a custom extension on FreePBX', () => {
+    const ours = '#tryinclude extensions_lampfield.conf\n'
+    const included = '[from-internal-custom]\ninclude => door\n[door]\n'
+    const later = ours + included
+    const extension = (name: string, steps = 4): string =>
+      `exten => ${name},1,NoOp()\n${' same => n(label),NoOp()\n'.repeat(steps - 1)}`
+    const planFor = async (custom: string): Promise<string> =>
+      (await makeFreepbxSite({ 'extensions_custom.conf': custom }).setup(['--dry-run'])).out
+
+    test.each([
+      ['has a caller ID', later + extension('**55/100')],
+      ['has numbered steps', `${later}exten => **55,3,NoOp()\nexten => **55,n,NoOp()\n`],
+      ['is a pattern', later + extension('_**-Nx')],
+      ['is a pattern with sets', later + extension('_[*#][*0-9][5-7]!')],
+      [
+        'is for phones with their own context',
+        `[lobby]\ninclude => from-internal-custom\ninclude => door\n[door]\n${extension('**55')}`,
+      ],
+      ['matches everything', later + extension('_.')],
+      [
+        'is included at certain times',
+        `${later}include => day,9:00-17:00,*,*,*\n[day]\n${extension('**55')}`,
+      ],
+      [
+        'is in a context that FreePBX includes',
+        `[from-internal-additional-custom]\n${extension('**55')}`,
+      ],
+    ])('lists the members of ring groups if it %s', async (_, custom) => {
+      expect(await planFor(custom)).toContain('list the members of ring groups')
+    })
+
+    test.each([
+      ['is included before ours', included + extension('**55')],
+      ['is not included', `${later}include => door\n[menu]\n${extension('**55')}`],
+      ['is hidden by the pickup of FreePBX', `[ext-local-custom]\n${extension('_.')}`],
+      ['has three steps', later + extension('**55', 3)],
+      ['has one digit', later + extension('**5')],
+      ['has another code', later + extension('_*X.') + extension('_X.') + extension('**XX')],
+    ])('lists no members if it %s', async (_, custom) => {
+      const plan = await planFor(custom)
+
+      expect(plan).toContain('pickup and queue agents across servers')
+      expect(plan).not.toContain('ring groups')
+    })
+  })
+
+  test('points to the Admin menu of FreePBX if a module is disabled', async () => {
+    const { setup } = makeFreepbxSite({
+      'modules.conf': '[modules]\nautoload=yes\nnoload=res_pjsip_publish_asterisk.so\n',
+    })
+    expect((await setup(['--yes'])).err).toContain('Admin > Asterisk Modules')
   })
 
   test('points to the FreePBX GUI if there is no UDP transport', async () => {

@@ -25,8 +25,10 @@ export interface FreepbxOptions {
   readonly routes?: Readonly<Record<string, readonly number[]>>
   /** The trunk that a route has as its destination on congestion: `{ _2XX: 1 }`. */
   readonly congested?: Readonly<Record<string, number>>
-  /** The members of the ring group 600, whose option "Enable Call Pickup" is off. */
+  /** The members of the ring group, whose option "Enable Call Pickup" is off. */
   readonly grouped?: readonly number[]
+  /** The number of the ring group. Default: 600. */
+  readonly group?: number
   /** The setting "Use bad-number Context". */
   readonly hasBadNumber?: boolean
 }
@@ -97,6 +99,9 @@ table inet freepbx {
   }
 }`
 
+/** FreePBX does this at each start. */
+export const resetPermissions = 'chown -R asterisk: /etc/asterisk; chmod 664 /etc/asterisk/*.conf'
+
 /** FreePBX creates these files empty, and never writes into them. */
 const customFiles = [
   'extensions_custom.conf',
@@ -108,33 +113,42 @@ const customFiles = [
   'queues_post_custom.conf',
 ]
 
+/** AMPUSER stays empty for a caller whose phone belongs to another server. */
+const identifyUser =
+  'Set(AMPUSER=${IF(${DB_EXISTS(DEVICE/${CALLERID(num)}/dial)}?${CALLERID(num)})})'
+
 /**
  * A member of a ring group has an extension of its own for pickup, which also takes the calls of
  * the group.
  */
 const memberPickup = (
-  extension: number,
-): string => `exten => **${extension},1,Set(AMPUSER=\${CALLERID(num)})
+  group: number,
+  member: number,
+): string => `exten => **${member},1,${identifyUser}
  same => n,Set(PICKUP_EXTEN=\${AMPUSER})
- same => n,Pickup(${extension}&${extension}@PICKUPMARK&600@from-internal)
+ same => n,Pickup(${member}&${member}@PICKUPMARK&${group}@from-internal)
  same => n,Hangup()
 `
 
-/** Only members may pick up the ring group. FreePBX checks that in 11 steps before `Pickup()`. */
+/**
+ * Only members may pick up the ring group. FreePBX checks that in 10 steps, and only then sets
+ * PICKUP_EXTEN. Its `Pickup()` names no context, so the call must still be in from-internal.
+ */
 const groupPickup = (
+  group: number,
   members: readonly number[],
-): string => `exten => **600,1,Set(AMPUSER=\${CALLERID(num)})
- same => n,Set(PICKUP_EXTEN=\${AMPUSER})
- same => n,Set(MEMBERS=${members.join('-')})
- same => n,Set(COUNT=\${FIELDQTY(MEMBERS,-)})
+): string => `exten => **${group},1,Set(MEMBERS=${members.join('-')})
+ same => n,${identifyUser}
  same => n,Set(INDEX=1)
+ same => n,Set(COUNT=\${FIELDQTY(MEMBERS,-)})
  same => n,While($[\${INDEX} <= \${COUNT}])
  same => n,Set(MEMBER=\${CUT(MEMBERS,-,\${INDEX})})
  same => n,GotoIf($["\${MEMBER}" = "\${AMPUSER}"]?pickup)
  same => n,Set(INDEX=$[\${INDEX} + 1])
  same => n,EndWhile()
  same => n,Hangup()
- same => n(pickup),Pickup(600@from-internal)
+ same => n(pickup),Set(PICKUP_EXTEN=\${AMPUSER})
+ same => n,Pickup(${group})
  same => n,Hangup()
 `
 
@@ -151,6 +165,7 @@ export function generatedFiles(options: FreepbxOptions): Record<string, string> 
     routes = {},
     congested = {},
     grouped = [],
+    group = 600,
     hasBadNumber = true,
   } = options
   const each = (text: (extension: number) => string): string => extensions.map(text).join('')
@@ -266,14 +281,14 @@ include => app-daynight
 
 [app-pickup]
 include => app-pickup-custom
-exten => _**.,1,Set(AMPUSER=\${CALLERID(num)})
+exten => _**.,1,${identifyUser}
  same => n,Set(PICKUP_EXTEN=\${AMPUSER})
  same => n,Pickup(\${EXTEN:2}&\${EXTEN:2}@PICKUPMARK)
  same => n,Hangup()
-${grouped.map(memberPickup).join('')}${grouped.length > 0 ? groupPickup(grouped) : ''}
+${grouped.map((member) => memberPickup(group, member)).join('')}${grouped.length > 0 ? groupPickup(group, grouped) : ''}
 [ext-group]
 include => ext-group-custom
-${grouped.length > 0 ? `exten => 600,1,Dial(${grouped.map(dialString).join('&')},20)\n` : ''}
+${grouped.length > 0 ? `exten => ${group},1,Dial(${grouped.map(dialString).join('&')},20)\n` : ''}
 [app-dialvm]
 include => app-dialvm-custom
 ${each((extension) => `exten => *98${extension},1,Answer()\n same => n,Wait(5)\n`)}

@@ -1,5 +1,6 @@
-/** Whether a pickup can reach another FreePBX server. It needs a trunk with from-internal. */
+/** Whether a pickup can reach another FreePBX server, and what its dialplan would displace. */
 import { sectionsOfType, variableOf, variablesIn, type Section } from '../inspect/asterisk-conf.ts'
+import { DialplanConf, matchesLongerThan, type Step } from '../inspect/dialplan-conf.ts'
 import type { Pickup } from '../inspect/freepbx.ts'
 import type { Pbx } from '../inspect/pbx.ts'
 
@@ -9,7 +10,7 @@ interface Trunk {
   readonly section: Section
 }
 
-/** Returns notes. */
+/** Returns notes. A pickup needs a trunk with the context from-internal. */
 export function checkPickup(pbx: Pbx, pickup: Pickup | undefined): string[] {
   if (pickup === undefined) {
     return [
@@ -33,6 +34,34 @@ export function checkPickup(pbx: Pbx, pickup: Pickup | undefined): string[] {
     `Pickup with ${pickup.code} reaches no other server: give the trunk between two servers the ` +
       'context from-internal on both. IAX2 and chan_sip need it in the outgoing section too.',
   ]
+}
+
+/**
+ * Finds a step of the administrator that the pattern `_**X.` in `context` would replace. Extensions
+ * in earlier contexts keep their steps, and FreePBX itself hides those after app-pickup.
+ */
+export function findShadowedStep(
+  pbx: Pbx,
+  context: string,
+  { code, hangupPriority }: Pickup,
+): Step | undefined {
+  const dialplan = new DialplanConf(pbx.readConf('extensions.conf'))
+  // Phones can have another context than from-internal.
+  const later = dialplan.contexts.flatMap((start) => {
+    const order = dialplan.searchOrder(start)
+    if (!order.includes(context)) return []
+
+    const end = order.includes('app-pickup') ? order.indexOf('app-pickup') + 1 : order.length
+    return order.slice(order.indexOf(context) + 1, end)
+  })
+
+  const isCustom = (file: string): boolean =>
+    file !== pbx.pathOf('extensions_additional.conf') && !pbx.isGenerated(file)
+  const prefixes = Array.from({ length: 10 }, (_, digit) => `${code}${digit}`)
+  return [...new Set(later)]
+    .flatMap((name) => dialplan.stepsOf(name))
+    .filter(({ priority, place }) => priority === hangupPriority && isCustom(place.file))
+    .find(({ extension }) => prefixes.some((prefix) => matchesLongerThan(extension, prefix)))
 }
 
 const isIncoming = (section: Section): boolean => variableOf(section, 'type')?.value === 'user'

@@ -26,7 +26,10 @@ export async function readExtensions(context: string): Promise<Extension[]> {
   return parseExtensions(await runConsole(`dialplan show ${context}`))
 }
 
-/** The hints of all contexts. `core show hints` would truncate them. */
+/**
+ * The hints of all contexts. `core show hints` would truncate them, so this reads the whole
+ * dialplan, and monitoring must not poll it.
+ */
 export async function readHints(timeoutMs?: number): Promise<DialplanHint[]> {
   const listing = await runConsole('dialplan show', timeoutMs)
   return listing.split(/^\[ Context '/m).flatMap((part) => {

@@ -1,6 +1,7 @@
 /** The settings of the node, and who has set each: the administrator or the setup. */
 import { dirname } from 'node:path'
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
+import { matcher } from '../../../model/name.ts'
 import { featuresNamed } from '../../../model/user-features.ts'
 import {
   configurationFile,
@@ -18,6 +19,8 @@ export class NodeConf {
   /** As they are now. */
   readonly settings: AsteriskSettings
   readonly isOff: boolean
+  /** Whether a device has the reducer `latest`. */
+  readonly isSharedSwitch: (device: string) => boolean
   readonly #views: readonly SettingView[]
   readonly #lines: readonly string[]
 
@@ -27,6 +30,7 @@ export class NodeConf {
     this.file = configurationFile(flags, env)
     this.settings = bridgeSettings(configuration.settings)
     this.isOff = configuration.settings.asterisk.mode === 'off'
+    this.isSharedSwitch = matcher(...configuration.settings.reducers.latest)
     this.#views = configuration.views
     this.#lines = linesOf(new Draft(), this.file)
   }

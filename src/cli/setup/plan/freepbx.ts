@@ -5,44 +5,74 @@
 import type { AsteriskSettings } from '../../../asterisk/settings.ts'
 import { astDbDialplan } from '../../../asterisk/astdb/dialplan.ts'
 import { pauseDevice, userDevice, usualDevices } from '../../../asterisk/state/users.ts'
-import { checkPickup } from '../check/pickup.ts'
+import { checkPickup, findShadowedStep } from '../check/pickup.ts'
+import { placeText } from '../inspect/asterisk-conf.ts'
 import type { Freepbx } from '../inspect/freepbx.ts'
 import { generatedHeader } from '../marks.ts'
 import type { ConfigEditor } from './config-editor.ts'
 import type { NodeSetting } from './node-settings.ts'
-import { pickupDialplan } from './pickup.ts'
+import { canMatchMembers, membersContext, pickupDialplan, type MemberMatch } from './pickup.ts'
 
 /**
  * Each server has a switch DAYNIGHT0, a time condition TC1, a parking slot 71, a page group 700 and
  * a queue 400 of its own, and can have a trunk or a conference with the same name as another one.
  * Of a queue, only the pauses of its agents matter elsewhere.
  */
-const devicesLocal =
+export const freepbxDevicesLocal =
   '^(Custom:(DAYNIGHT|TC|TCSTICKY|QUEUE|PAGE)[0-9]|(park|confbridge|meetme):|queue:(?!.+_pause_)|[^:]+/[^0-9])'
 
 /** Plans the dialplan, and returns the settings that the node needs with it. */
 export function planFreepbx(
   editor: ConfigEditor,
-  { pickup, voicemailCode, unusualPhones }: Freepbx,
+  freepbx: Freepbx,
   settings: AsteriskSettings,
 ): NodeSetting[] {
-  const { name } = settings
+  const { pickup, unusualPhones } = freepbx
   editor.findings.notes.push(...checkPickup(editor.pbx, pickup))
 
+  const reason = 'BLF hints, pickup and queue agents across servers'
+  editor.writeGenerated('extensions.conf', dialplan(freepbx, settings, 'pattern'), reason)
+  preserveCustomSteps(editor, freepbx, settings)
+
+  const users = [...unusualPhones].map(([user, phones]) => `${user}, ${phones.join('&')}`)
+  return [['devices_local', freepbxDevicesLocal], ...users.map((user) => ['user', user] as const)]
+}
+
+/** Falls back to a list of members if the pattern in the draft would break a custom extension. */
+function preserveCustomSteps(
+  editor: ConfigEditor,
+  freepbx: Freepbx,
+  settings: AsteriskSettings,
+): void {
+  const { pickup } = freepbx
+  if (pickup === undefined || !canMatchMembers(pickup)) return
+
+  const step = findShadowedStep(editor.pbx, membersContext(settings.name), pickup)
+  if (step === undefined) return
+
+  const reason =
+    `list the members of ring groups, because a pattern would replace step ${step.priority} ` +
+    `of ${step.extension} at ${placeText(step.place)}`
+  editor.writeGenerated('extensions.conf', dialplan(freepbx, settings, 'list'), reason)
+  editor.findings.notes.push(
+    `Run the setup after each change of a ring group. Its dialplan must ${reason}. ` +
+      'To avoid this, move that extension into [from-internal-custom].',
+  )
+}
+
+function dialplan(
+  { pickup, voicemailCode }: Freepbx,
+  settings: AsteriskSettings,
+  match: MemberMatch,
+): string {
+  const { name } = settings
   const parts = [
     hints(name),
     voicemailKeys(name, voicemailCode),
-    pickup && pickupDialplan(name, pickup),
+    pickup && pickupDialplan(name, pickup, match),
     astDbDialplan(settings),
   ]
-  editor.writeGenerated(
-    'extensions.conf',
-    generatedHeader + parts.filter(Boolean).join('\n'),
-    'BLF hints, pickup and queue agents across servers',
-  )
-
-  const users = [...unusualPhones].map(([user, phones]) => `${user}, ${phones.join('&')}`)
-  return [['devices_local', devicesLocal], ...users.map((user) => ['user', user] as const)]
+  return generatedHeader + parts.filter(Boolean).join('\n')
 }
 
 /** FreePBX has hints for the extensions of its own server only. */

@@ -95,7 +95,7 @@ function planLoadAtStart(editor: ConfigEditor, module: string): void {
 
   if (pbx.isFreepbx) {
     findings.blockers.push(
-      `Asterisk does not load ${module}: allow it in FreePBX, in Settings > Asterisk Modules, ` +
+      `Asterisk does not load ${module}: allow it in FreePBX, in Admin > Asterisk Modules, ` +
         'and restart Asterisk.',
     )
     return

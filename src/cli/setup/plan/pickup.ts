@@ -10,35 +10,73 @@ import type { Pickup } from '../inspect/freepbx.ts'
  */
 const attemptS = 5
 
-export const pickupDialplan = (name: string, pickup: Pickup): string =>
-  [entry(name, pickup), search(name, pickup.code)].join('\n')
+/** How the dialplan finds the members of ring groups. A list goes stale when a group changes. */
+export type MemberMatch = 'pattern' | 'list'
+
+/** The context for members. Asterisk searches it before those of FreePBX. */
+export const membersContext = (name: string): string => `${name}-pickup-code`
+
+/** With a code of digits, the extension of a member can also be a number of another context. */
+export const canMatchMembers = ({ code }: Pickup): boolean => !/^\d+$/.test(code)
+
+export function pickupDialplan(name: string, pickup: Pickup, match: MemberMatch): string {
+  const members = match === 'pattern' ? memberPattern(name, pickup) : memberList(name, pickup)
+  const parts = [entry(name, pickup), canMatchMembers(pickup) && members, search(name, pickup.code)]
+  return parts.filter(Boolean).join('\n')
+}
 
 /**
  * Replaces the step that hangs up after Pickup() has found no call, so that pickup on the own
  * server is the same as before.
- *
- * Asterisk looks up each step anew, through all included contexts. A pattern in an earlier context
- * would take this step from every extension that it matches, so members get exact lines.
  */
-function entry(name: string, { code, hangupPriority, memberExtensions }: Pickup): string {
-  const step = (extension: string): string =>
-    `exten => ${extension},${hangupPriority},Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
-  const forAll = `; Picks up a call that rings on another server.
+function entry(name: string, { code, hangupPriority }: Pickup): string {
+  return `; Picks up a call that rings on another server.
 [app-pickup]
-${step(`_${code}X.`)}
-`
-  // With a code of digits, the extension of a member can also be a number of another context.
-  if (memberExtensions.length === 0 || /^\d+$/.test(code)) return forAll
-
-  return `${forAll}
-; A member of a ring group has an exact extension in app-pickup, which hides the pattern. This context is searched before.
-[from-internal-custom]
-include => ${name}-pickup-code
-
-[${name}-pickup-code]
-${memberExtensions.map(step).join('\n')}
+exten => _${code}X.,${hangupPriority},${gotoSearch(name, code)}
 `
 }
+
+/**
+ * Asterisk looks up each step anew, through all included contexts. So this pattern also takes the
+ * step from the extension of a ring group, which is still checking the caller at that point. That
+ * step runs as a subroutine, because `Pickup(600)` needs the call to keep its context.
+ */
+function memberPattern(name: string, { code, hangupPriority }: Pickup): string {
+  const pattern = `_${code}X.`
+  return `${membersHeader(name)}
+exten => ${pattern},${hangupPriority},Gosub(\${IF($["\${PICKUP_EXTEN}" = ""]?${name}-own-step:${name}-not-found)},\${EXTEN},${hangupPriority})
+
+; FreePBX sets PICKUP_EXTEN just before it tries Pickup(). Until then, its own step runs.
+[${name}-own-step]
+include => from-internal-additional
+exten => ${pattern},${hangupPriority + 1},Return()
+
+[${name}-not-found]
+exten => ${pattern},${hangupPriority},StackPop()
+ same => n,${gotoSearch(name, code)}
+`
+}
+
+/** Exact lines take no step from any other extension. */
+function memberList(name: string, { code, hangupPriority, memberExtensions }: Pickup): string {
+  if (memberExtensions.length === 0) return ''
+
+  const lines = memberExtensions.map(
+    (extension) => `exten => ${extension},${hangupPriority},${gotoSearch(name, code)}\n`,
+  )
+  return `${membersHeader(name)}\n${lines.join('')}`
+}
+
+function membersHeader(name: string): string {
+  return `; A member of a ring group has an exact extension in app-pickup, which hides the pattern. This context is searched before.
+[from-internal-custom]
+include => ${membersContext(name)}
+
+[${membersContext(name)}]`
+}
+
+const gotoSearch = (name: string, code: string): string =>
+  `Goto(${name}-pickup,\${FILTER(0-9,\${EXTEN:${code.length}})},1)`
 
 /**
  * Dials the code over one internal trunk after the other, and never through an outbound route,

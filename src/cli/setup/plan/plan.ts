@@ -13,7 +13,7 @@ import { generatedHeader } from '../marks.ts'
 import { planAddresses } from './addresses.ts'
 import { planAdmission } from './admission.ts'
 import { ConfigEditor, type Findings } from './config-editor.ts'
-import { planFreepbx } from './freepbx.ts'
+import { freepbxDevicesLocal, planFreepbx } from './freepbx.ts'
 import { planModules } from './modules.ts'
 import { planNodeSettings, planNodeSettingsRemoval, type NodeSetting } from './node-settings.ts'
 import { planPassword, planPasswordRemoval } from './password.ts'
@@ -52,6 +52,9 @@ export async function planSetup(
   const { credentials, nodeSettings: passwordSettings } = planPassword(draft, node)
   const { sipListen, asterisk, ...transport } = await planAddresses(editor, node, boundAddress)
   const settings = { ...node.settings, credentials, sipListen, asterisk, mailboxStorage }
+  if (pbx.isFreepbx && node.chosenAt('devices_local') === undefined) {
+    settings.devicesLocal = new RegExp(freepbxDevicesLocal, 'i')
+  }
 
   const modules = planModules(editor, settings)
   planPjsip(editor, settings, transport)

@@ -14,16 +14,23 @@ export interface ClusterReport {
   readonly hasKey: boolean
 }
 
+/** Waits until the node has found the other servers. */
 export async function verifyCluster(client: ControlClient): Promise<ClusterReport> {
-  let others: string[] = []
-  let check!: Check
+  let report!: ClusterReport
   await pollUntil(async () => {
-    const members = await client.members()
-    others = members.filter(({ status }) => status === 'alive').map(({ name }) => name)
-    check = await client.check()
+    report = await readCluster(client)
+    const { others, check } = report
     return check.alarms.length > 0 || (others.length > 0 && check.agreed)
   }, discoveryTimeoutMs)
+  return report
+}
 
+export async function readCluster(client: ControlClient): Promise<ClusterReport> {
+  const members = await client.members()
+  const others = members.filter(({ status }) => status === 'alive').map(({ name }) => name)
+  const check = await client.check()
+
+  // An alarm can begin during the check, so the members are read again.
   const alarms = (await client.members()).flatMap(({ alarmDetails = [] }) => alarmDetails)
   const isBehindFirewall = alarms.some(({ cause }) => cause === 'firewall')
   const { keyed } = await client.node()
