@@ -76,7 +76,6 @@ export interface BridgeStatus {
 }
 
 export class Bridge {
-  readonly #options: BridgeOptions
   readonly #clock: Clock
   readonly #problems: Problems
   readonly #store: Store
@@ -90,10 +89,9 @@ export class Bridge {
   #cancelDiskRetries: Cancel | undefined
   #cancelJoinWait: Cancel | undefined
 
-  constructor(options: BridgeOptions) {
+  constructor(private readonly options: BridgeOptions) {
     const { node, settings, log, latestDevices = [], entityFixed = false } = options
     const { clock = systemClock, udp = systemUdp, files = systemFiles } = options
-    this.#options = options
     this.#clock = clock
 
     const problems = new Problems(node)
@@ -132,7 +130,7 @@ export class Bridge {
    * `prepare` of the node's start, so that others learn of the node and of its states together.
    */
   async prepare(): Promise<void> {
-    this.#options.node.standBy(true)
+    this.options.node.standBy(true)
 
     await this.#store.load()
     await this.#connection.identity.restore()
@@ -168,12 +166,12 @@ export class Bridge {
     for (const reconciler of this.#reconcilers) reconciler.stop()
     this.#connection.close()
 
-    if (returns && this.#options.node.status === 'running') await this.#devices.saveForRestart()
+    if (returns && this.options.node.status === 'running') await this.#devices.saveForRestart()
     await this.#store.close()
   }
 
   status(): BridgeStatus {
-    const { node, settings } = this.#options
+    const { node, settings } = this.options
     const { socket, identity, links, isConnected, state } = this.#connection
     return {
       mode: settings.mode,
@@ -195,7 +193,7 @@ export class Bridge {
   facts(): Readonly<Record<string, string>> {
     if (this.#connection.isConnected) return { asterisk: 'connected' }
 
-    const isDown = this.#options.node.monitor
+    const isDown = this.options.node.monitor
       .conditions()
       .some(({ kind, severity }) => kind === 'asterisk' && severity === 'alarm')
     return isDown ? { asterisk: 'silent' } : { asterisk: 'silent', booting: 'true' }
@@ -218,7 +216,7 @@ export class Bridge {
 
     const symptoms = this.#problems.symptoms()
     const isAwaited = !this.#connection.isConnected && !this.#problems.has('no-response')
-    if (!isAwaited || hasActivePartner(this.#options.node)) return symptoms
+    if (!isAwaited || hasActivePartner(this.options.node)) return symptoms
     return [
       ...symptoms,
       { kind: 'asterisk', severity: 'pending', message: 'Asterisk has not responded yet.' },
@@ -231,7 +229,7 @@ export class Bridge {
 
   #waitForJoin(delayMs: number, deadline: number): void {
     this.#cancelJoinWait = this.#clock.after(delayMs, () => {
-      const mustWait = !this.#options.node.hasJoined() && this.#clock.now() < deadline
+      const mustWait = !this.options.node.hasJoined() && this.#clock.now() < deadline
       if (mustWait) return this.#waitForJoin(joinWait.pollMs, deadline)
       for (const reconciler of this.#reconcilers) reconciler.onJoined()
     })

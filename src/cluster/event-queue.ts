@@ -36,8 +36,6 @@ interface Job {
 }
 
 export class EventQueue<Event> implements EventSink<Event> {
-  readonly #clock: Clock
-  readonly #handlers: QueueHandlers<Event>
   #events: Event[] = []
   readonly #ready: Job[] = []
   /** The jobs that wait for their next slice, with their timers. */
@@ -45,10 +43,10 @@ export class EventQueue<Event> implements EventSink<Event> {
   #state: 'idle' | 'flushing' | 'stopped' = 'idle'
   #isFlushQueued = false
 
-  constructor(clock: Clock, handlers: QueueHandlers<Event>) {
-    this.#clock = clock
-    this.#handlers = handlers
-  }
+  constructor(
+    private readonly clock: Clock,
+    private readonly handlers: QueueHandlers<Event>,
+  ) {}
 
   emit(event: Event): void {
     if (this.#state === 'stopped') return
@@ -111,21 +109,21 @@ export class EventQueue<Event> implements EventSink<Event> {
       this.#events = []
       for (const event of events) {
         try {
-          this.#handlers.onEvent(event)
+          this.handlers.onEvent(event)
         } catch (error) {
-          this.#handlers.onError(error)
+          this.handlers.onError(error)
         }
       }
     }
   }
 
   #runSlice(job: Job): void {
-    const endAt = this.#clock.now() + sliceMaxMs
+    const endAt = this.clock.now() + sliceMaxMs
     let step: IteratorResult<boolean | void>
     do {
       step = this.#runStep(job)
       this.#handleEvents()
-    } while (step.done !== true && step.value !== true && this.#clock.now() < endAt)
+    } while (step.done !== true && step.value !== true && this.clock.now() < endAt)
 
     if (step.done === true) return
     const resume = (): void => {
@@ -133,7 +131,7 @@ export class EventQueue<Event> implements EventSink<Event> {
       this.#ready.push(job)
       this.flush()
     }
-    this.#paused.set(job, this.#clock.after(0, resume))
+    this.#paused.set(job, this.clock.after(0, resume))
   }
 
   #runStep({ work, caller }: Job): IteratorResult<boolean | void> {
@@ -142,7 +140,7 @@ export class EventQueue<Event> implements EventSink<Event> {
       if (step.done === true) caller?.resolve()
       return step
     } catch (error) {
-      if (caller === undefined) this.#handlers.onError(error)
+      if (caller === undefined) this.handlers.onError(error)
       else caller.reject(error)
       return { done: true, value: undefined }
     }

@@ -34,16 +34,14 @@ export class Telemetry {
     dropped_limit: 0,
     internal_errors: 0,
   }
-  readonly #log: Log
-  readonly #clock: Pick<Clock, 'wallMs'>
   /** How many lines of each kind the present minute has had. */
   readonly #lineCounts = new Map<LineKind, number>()
   #minute = 0
 
-  constructor(log: Log, clock: Pick<Clock, 'wallMs'>) {
-    this.#log = log
-    this.#clock = clock
-  }
+  constructor(
+    private readonly log: Log,
+    private readonly clock: Pick<Clock, 'wallMs'>,
+  ) {}
 
   debug(message: string): void {
     this.#write('event', message)
@@ -77,7 +75,7 @@ export class Telemetry {
   }
 
   #write(kind: LineKind, message: string, stack?: string): void {
-    const minute = Math.floor(this.#clock.wallMs() / 60_000)
+    const minute = Math.floor(this.clock.wallMs() / 60_000)
     if (minute !== this.#minute) this.#lineCounts.clear()
     this.#minute = minute
 
@@ -88,8 +86,8 @@ export class Telemetry {
     let line = message.slice(0, lineMaxLength).replaceAll(/\p{Cc}+/gu, ' ')
     if (count === linesPerMinuteMax[kind]) line += ' (similar lines are suppressed in this minute)'
 
-    if (stack === undefined) this.#log.debug(line)
-    else this.#log.error(line, { stack })
+    if (stack === undefined) this.log.debug(line)
+    else this.log.error(line, { stack })
   }
 }
 

@@ -33,8 +33,6 @@ interface TcpServer {
  * configured.
  */
 export class ControlServer {
-  readonly #node: Node
-  readonly #options: ControlOptions
   readonly #clock: Clock
   readonly #history: History
   readonly #streams: EventStreams
@@ -45,9 +43,10 @@ export class ControlServer {
   #tcpError: Error | undefined
   #refused = 0
 
-  constructor(node: Node, options: ControlOptions) {
-    this.#node = node
-    this.#options = options
+  constructor(
+    private readonly node: Node,
+    private readonly options: ControlOptions,
+  ) {
     this.#clock = options.clock ?? systemClock
     this.#history = new History(node, this.#clock)
     this.#streams = new EventStreams(node, this.#history, this.#clock)
@@ -66,19 +65,19 @@ export class ControlServer {
    * with a `LampfieldError`, and then nothing listens.
    */
   async start(http?: HttpOptions): Promise<void> {
-    const { dataDirectory, counts, log } = this.#options
+    const { dataDirectory, counts, log } = this.options
     const path = socketPath(dataDirectory)
     const sources = {
-      node: this.#node,
+      node: this.node,
       history: this.#history,
       streams: this.#streams,
-      program: this.#options,
+      program: this.options,
       startedAt: new Date(this.#clock.wallMs()).toISOString(),
       url: () => this.url,
       stats: () => ({
-        ...this.#node.stats(),
+        ...this.node.stats(),
         ...counts?.(),
-        alarms: this.#node.monitor.conditions().filter(({ severity }) => severity === 'alarm')
+        alarms: this.node.monitor.conditions().filter(({ severity }) => severity === 'alarm')
           .length,
         event_streams: this.#streams.size,
         http_refused: this.#refused,
@@ -146,7 +145,7 @@ export class ControlServer {
     this.#tcp = undefined
     const unfinished = await Promise.all(listeners.map((listener) => listener.close(deadline)))
     for (const request of unfinished.flat().filter((each) => !isEventStream(each))) {
-      this.#options.log.warn(`the stop cut off the request ${request.method} ${pathOf(request)}`)
+      this.options.log.warn(`the stop cut off the request ${request.method} ${pathOf(request)}`)
     }
   }
 

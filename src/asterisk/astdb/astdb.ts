@@ -39,8 +39,6 @@ export interface AstDbOptions {
 
 export class AstDb implements Reconciler {
   readonly nightMode: NightMode
-
-  readonly #options: AstDbOptions
   readonly #cluster: ClusterChannel<'shared_db'>
   readonly #queue: RequestQueue
   readonly #poller: Poller
@@ -48,9 +46,8 @@ export class AstDb implements Reconciler {
   readonly #userKeys: UserKeys
   #cancelPolls: Cancel | undefined
 
-  constructor(options: AstDbOptions) {
+  constructor(private readonly options: AstDbOptions) {
     const { node, link, dialplan, problems, clock, log } = options
-    this.#options = options
     this.#cluster = new ClusterChannel(node, 'shared_db', log)
     this.#queue = new RequestQueue(link, clock)
     this.#poller = new Poller(dialplan)
@@ -67,19 +64,19 @@ export class AstDb implements Reconciler {
   }
 
   restore(): void {
-    this.#options.ledger.restore(this.#options.log)
+    this.options.ledger.restore(this.options.log)
   }
 
   start(): void {
     const reconcile = (key: string): void => this.#userKeys.reconcile(key)
     this.#cluster.watch({ onEntry: reconcile, onChange: reconcile })
-    this.#cancelPolls = every(this.#options.clock, pollMs, () => this.#poll())
+    this.#cancelPolls = every(this.options.clock, pollMs, () => this.#poll())
     this.#reportInsecureFeatures()
   }
 
   onJoined(): void {
     this.#cluster.hasJoined = true
-    for (const key of this.#options.ledger.keys()) this.#userKeys.reconcile(key)
+    for (const key of this.options.ledger.keys()) this.#userKeys.reconcile(key)
   }
 
   stop(): void {
@@ -107,14 +104,14 @@ export class AstDb implements Reconciler {
   }
 
   #poll(): void {
-    if (!this.#options.link.isInStep) return
+    if (!this.options.link.isInStep) return
     this.nightMode.rewriteAll()
     this.#userKeys.poll()
   }
 
   #reportInsecureFeatures(): void {
-    const { node, settings, problems } = this.#options
-    if (secureFeatures(this.#options).length === featuresNamed(settings.follow).length) return
+    const { node, settings, problems } = this.options
+    if (secureFeatures(this.options).length === featuresNamed(settings.follow).length) return
 
     const missing = node.keyed ? 'a SIP password' : 'a cluster key'
     const steps = node.keyed ? 'Run' : 'Create one with "lampfield invite", and then run'

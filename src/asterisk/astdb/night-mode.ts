@@ -19,14 +19,11 @@ export interface NightModeOptions {
 }
 
 export class NightMode {
-  readonly #options: NightModeOptions
   /** `DAY` or `NIGHT`, by the number of the switch. */
   readonly #desired = new Map<string, string>()
   #hasWarned = false
 
-  constructor(options: NightModeOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: NightModeOptions) {}
 
   /** Takes the cluster state of a shared switch. Ignores all but day/night switches. */
   followLamp(device: string, state: DeviceState): void {
@@ -36,7 +33,7 @@ export class NightMode {
     const mode = nightSwitch.modes.get(state)
     if (mode === undefined) {
       this.#desired.delete(number)
-      this.#options.mismatches.clear(keyOf(number))
+      this.options.mismatches.clear(keyOf(number))
     } else {
       this.#desired.set(number, mode)
       this.#enqueue(number)
@@ -50,7 +47,7 @@ export class NightMode {
 
   /** A switch does not wait for the keys of users, which each time out without their dialplan. */
   #enqueue(number: string): void {
-    this.#options.queue.add({
+    this.options.queue.add({
       key: keyOf(number),
       isUrgent: true,
       send: (done) => this.#write(number, done),
@@ -58,7 +55,7 @@ export class NightMode {
   }
 
   #write(number: string, done: () => void): Attempt | undefined {
-    const { dialplan, mismatches } = this.#options
+    const { dialplan, mismatches } = this.options
     const mode = this.#desired.get(number)
     if (mode === undefined) return undefined
 
@@ -76,7 +73,7 @@ export class NightMode {
 
   /** A plain Asterisk has no dialplan for day/night switches, and needs none. */
   #onRefused(number: string): void {
-    const { settings, mismatches, log } = this.#options
+    const { settings, mismatches, log } = this.options
     const symptom = 'on this server do not follow the shared day/night switch'
     const setup = '"lampfield asterisk setup"'
     // Only the setup for FreePBX makes these lamps local.

@@ -53,7 +53,6 @@ export interface UserKeysOptions {
 }
 
 export class UserKeys {
-  readonly #options: UserKeysOptions
   /** Whether the lamp of each key is on. A filter in pjsip.conf can hide a lamp. */
   readonly #lamps = new Map<string, boolean>()
   /** The trigger of each queued check. Default: `comparison`. */
@@ -61,14 +60,12 @@ export class UserKeys {
   /** The wall time at which each key was last read. */
   readonly #readAtMs = new Map<string, number>()
 
-  constructor(options: UserKeysOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: UserKeysOptions) {}
 
   // What triggers a check
 
   reconcile(key: string): void {
-    const { cluster, ledger, link } = this.#options
+    const { cluster, ledger, link } = this.options
     if (!link.isInStep || this.#parse(key) === undefined) return
 
     const { observed, unacknowledged } = ledger.get(key)
@@ -97,7 +94,7 @@ export class UserKeys {
 
   /** Takes the report of any device. Ignores all but the lamps of user features. */
   onLampReport(device: string, { value, isLive }: Report): void {
-    const { features, mismatches } = this.#options
+    const { features, mismatches } = this.options
     const userKey = parseUserKey(features, 'lamp', device)
     if (userKey === undefined) return
 
@@ -111,7 +108,7 @@ export class UserKeys {
 
   /** Reads each call target that is in use, and some of the other keys. */
   poll(): void {
-    const { ledger, poller } = this.#options
+    const { ledger, poller } = this.options
     const keys = [...new Set([...ledger.keys(), ...this.#lamps.keys()])]
     const inTurn = poller.rotate(keys)
     const isInUse = (key: string): boolean => (ledger.get(key).observed ?? off) !== off
@@ -124,7 +121,7 @@ export class UserKeys {
 
   /** A poll only triggers a check, since a write can overtake its reply. */
   #onPolled(key: string, value: string | undefined): void {
-    const { ledger, link, clock } = this.#options
+    const { ledger, link, clock } = this.options
     const { observed } = ledger.get(key)
     const isOff = (value ?? off) === off
     const isUnused = isOff && observed === undefined && !this.#lamps.has(key)
@@ -137,7 +134,7 @@ export class UserKeys {
 
   /** AstDB can have lost its last changes. An earlier value that returns is an echo. */
   onAsteriskRestart(): void {
-    const { ledger } = this.#options
+    const { ledger } = this.options
     this.#lamps.clear()
     for (const key of ledger.keys()) {
       const { unacknowledged, unsaved = [] } = ledger.get(key)
@@ -147,7 +144,7 @@ export class UserKeys {
 
   /** Any key can have changed, at any time since the link was last in step. */
   onCaughtUp(): void {
-    const { ledger, cluster } = this.#options
+    const { ledger, cluster } = this.options
     this.#triggers.clear()
     for (const key of [...ledger.keys(), ...cluster.keys()]) this.#ensureCheck(key, 'comparison')
   }
@@ -155,19 +152,19 @@ export class UserKeys {
   /** A check that is already queued keeps its trigger. */
   #ensureCheck(key: string, trigger: Trigger): void {
     const userKey = this.#parse(key)
-    if (userKey !== undefined && !this.#options.queue.has(key)) this.#enqueueCheck(userKey, trigger)
+    if (userKey !== undefined && !this.options.queue.has(key)) this.#enqueueCheck(userKey, trigger)
   }
 
   #enqueueCheck(userKey: UserKey, trigger: Trigger): void {
     const { key } = userKey
     this.#triggers.set(key, trigger)
-    this.#options.queue.add({ key, isUrgent: false, send: (done) => this.#check(userKey, done) })
+    this.options.queue.add({ key, isUrgent: false, send: (done) => this.#check(userKey, done) })
   }
 
   // The check
 
   #check(userKey: UserKey, done: () => void): Attempt {
-    const { ledger, dialplan, link } = this.#options
+    const { ledger, dialplan, link } = this.options
     const { feature, user, key } = userKey
     const trigger = this.#triggers.get(key) ?? 'comparison'
     this.#triggers.delete(key)
@@ -200,7 +197,7 @@ export class UserKeys {
   }
 
   #onValue(userKey: UserKey, value: string, trigger: Trigger): void {
-    const { ledger, mismatches, problems, clock, log } = this.#options
+    const { ledger, mismatches, problems, clock, log } = this.options
     const { key } = userKey
     problems.clear('no-dialplan')
     if (!isSafeValue(value)) {
@@ -219,7 +216,7 @@ export class UserKeys {
   }
 
   #accept(key: string, report: Report): void {
-    const { cluster, ledger, log } = this.#options
+    const { cluster, ledger, log } = this.options
     const record = ledger.get(key)
     // A feature that was never seen was off until its lamp announced a change.
     const observed = report.isLive ? (record.observed ?? off) : record.observed
@@ -235,7 +232,7 @@ export class UserKeys {
 
   /** Records a value, and remembers the previous ones until Asterisk has saved it. */
   #observe(key: string, value: string): void {
-    const { cluster, ledger, link, clock } = this.#options
+    const { cluster, ledger, link, clock } = this.options
     const { observed: previous = off, unsaved: earlier } = ledger.get(key)
     const unsaved = previous === value ? earlier : [...new Set(earlier).add(previous)]
     ledger.update(key, { observed: value, unacknowledged: [], unsaved })
@@ -248,7 +245,7 @@ export class UserKeys {
   }
 
   #desired(key: string): string | undefined {
-    const { cluster, settings } = this.#options
+    const { cluster, settings } = this.options
     if (settings.mode !== 'bridge') return undefined
 
     const value = cluster.hasTombstone(key) ? off : cluster.get(key)
@@ -256,7 +253,7 @@ export class UserKeys {
   }
 
   #parse(key: string): UserKey | undefined {
-    return parseUserKey(this.#options.features, 'key', key)
+    return parseUserKey(this.options.features, 'key', key)
   }
 
   // Mismatches
@@ -265,7 +262,7 @@ export class UserKeys {
     const { key } = userKey
     const isOn = value !== off
     const isLit = this.#lamps.get(key)
-    if (isOn === (isLit ?? false)) return this.#options.mismatches.clear(key)
+    if (isOn === (isLit ?? false)) return this.options.mismatches.clear(key)
 
     const isLampHidden = isLit === undefined
     this.#recordMismatch(key, isLampHidden ? undefined : wrongLamp(userKey, isOn ? 'on' : 'off'))
@@ -273,17 +270,17 @@ export class UserKeys {
 
   /** A lamp with the reducer `latest` belongs to the cluster, and is left to it. */
   #mustCorrectLamp({ key, lamp }: UserKey): boolean {
-    const { settings, isLatest, mismatches } = this.#options
+    const { settings, isLatest, mismatches } = this.options
     if (settings.mode !== 'bridge' || isLatest(lamp)) return false
     return mismatches.ageMs(key) >= correctLampAfterMs
   }
 
   #recordMismatch(key: string, problem: Problem | undefined): void {
-    this.#options.mismatches.record(key, problem, () => this.#ensureCheck(key, 'lamp'))
+    this.options.mismatches.record(key, problem, () => this.#ensureCheck(key, 'lamp'))
   }
 
   #raiseNoDialplan(): void {
-    this.#options.problems.raise('no-dialplan', {
+    this.options.problems.raise('no-dialplan', {
       message:
         'The dialplan for the setting follow does not answer, so do not disturb and forwarding are not replicated.',
       remedy: 'Run "lampfield asterisk setup".',

@@ -33,12 +33,10 @@ export class Connection {
   readonly socket: SipSocket
   readonly identity: Identity
   readonly links: Readonly<Record<EventPackage, Link>>
-  readonly #options: ConnectionOptions
   readonly #watchdog: Watchdog
 
-  constructor(options: ConnectionOptions) {
+  constructor(private readonly options: ConnectionOptions) {
     const { sipListen, asterisk } = options.settings
-    this.#options = options
 
     this.socket = new SipSocket({ ...options, listen: sipListen, peer: asterisk })
     this.identity = new Identity(options)
@@ -95,7 +93,7 @@ export class Connection {
   }
 
   #createLink(event: EventPackage): Link {
-    const { settings, problems, clock, log } = this.#options
+    const { settings, problems, clock, log } = this.options
     return new Link({
       event,
       socket: this.socket,
@@ -153,7 +151,7 @@ export class Connection {
   }
 
   #remedyFor(status: number): string {
-    const { node, settings } = this.#options
+    const { node, settings } = this.options
     if (status === 489) {
       return (
         'Load its module res_pjsip_publish_asterisk.so. If Asterisk refuses to load it, there is ' +

@@ -20,20 +20,16 @@ export class Identity {
   reported: EntityId | undefined
   /** Whether that differs from the ID that the user chose. Then no state is exchanged. */
   hasConflict = false
-
-  readonly #options: IdentityOptions
   /** The entity ID that the node has without Asterisk. */
   #default: EntityId = ''
   /** Containers on other hosts can have these entity IDs too, so the node does not adopt them. */
   readonly #ambiguous = dockerAddresses()
 
-  constructor(options: IdentityOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: IdentityOptions) {}
 
   /** The entity ID of Asterisk, as far as it is known. */
   get asterisk(): EntityId {
-    return this.reported ?? this.#options.node.entity
+    return this.reported ?? this.options.node.entity
   }
 
   /** In a container, Asterisk can have the entity ID of any node, and only a report shows it. */
@@ -46,7 +42,7 @@ export class Identity {
    * Asterisk differ, they are swapped, because another node can have that of Asterisk.
    */
   toAsterisk(entity: EntityId): EntityId {
-    const { node } = this.#options
+    const { node } = this.options
     if (entity === node.entity) return this.asterisk
     return entity === this.asterisk ? node.entity : entity
   }
@@ -56,7 +52,7 @@ export class Identity {
    * standby. A copy of this disk on another machine has another default ID, and so finds none.
    */
   async restore(): Promise<void> {
-    const { node, isEntityFixed, store } = this.#options
+    const { node, isEntityFixed, store } = this.options
     this.#default = node.entity
 
     const adopted = store.entities.get(node.entity) ?? ''
@@ -66,7 +62,7 @@ export class Identity {
 
   /** A node without a fixed entity ID adopts that of the report. */
   onReport(entity: EntityId): void {
-    const { node, isEntityFixed, store, problems, log } = this.#options
+    const { node, isEntityFixed, store, problems, log } = this.options
     const differs = entity !== node.entity && !this.#ambiguous.includes(entity)
     this.reported = entity
     this.hasConflict = differs && isEntityFixed

@@ -57,8 +57,6 @@ export class Link {
   /** Whether the last marker returned, which proves that states flow both ways. */
   hasRoundTrip = false
   reportCount = 0
-
-  readonly #options: LinkOptions
   /** Empty before the start and after the stop. */
   #reconcilers: readonly Reconciler[] = []
   #state: LinkState = 'catching up'
@@ -77,8 +75,7 @@ export class Link {
   #marker: PendingMarker | undefined
   #awaitingNextMarker: (() => void)[] = []
 
-  constructor(options: LinkOptions) {
-    this.#options = options
+  constructor(private readonly options: LinkOptions) {
     this.#control = new Publication(options)
     this.publisher = new Publisher(options, () => this.#backOff(stateRetryMs))
   }
@@ -140,7 +137,7 @@ export class Link {
 
   #backOff(retryMs: number): void {
     this.#goDown('refused')
-    this.#cancelRetry = this.#options.clock.after(retryMs, () => this.catchUp())
+    this.#cancelRetry = this.options.clock.after(retryMs, () => this.catchUp())
   }
 
   #goDown(state: 'absent' | 'refused'): void {
@@ -163,14 +160,14 @@ export class Link {
     this.publisher.close()
     this.#cancelRetry?.()
     this.#control.cancel()
-    this.#control = new Publication(this.#options)
+    this.#control = new Publication(this.options)
     this.#marker = undefined
     this.#awaitingNextMarker = []
     this.hasRoundTrip = false
   }
 
   #setState(state: LinkState): void {
-    const { event, log } = this.#options
+    const { event, log } = this.options
     if (state !== this.#state) log.debug(`asterisk: the link for ${event} is ${state}`)
     this.#state = state
   }
@@ -199,7 +196,7 @@ export class Link {
   }
 
   #onReport(message: ValueMessage): void {
-    const { log } = this.#options
+    const { log } = this.options
     const { key, value } = keyAndValueOf(message)
     if (nameFault(key) !== undefined) {
       return logReport(log, JSON.stringify(key), value, { kind: 'ignored', rule: 'invalid' })
@@ -219,7 +216,7 @@ export class Link {
     this.#backlog.set(key, { value, first: earlier?.first ?? value, isLive: false })
 
     if (earlier === undefined) this.#marker?.onNewKey()
-    else logReport(this.#options.log, key, earlier.value, { kind: 'ignored', rule: 'superseded' })
+    else logReport(this.options.log, key, earlier.value, { kind: 'ignored', rule: 'superseded' })
   }
 
   #deliver(key: string, report: Report): void {
@@ -232,7 +229,7 @@ export class Link {
   probe(): void {
     if (this.#state === 'refused' || this.#control.isBusy) return
 
-    const { clock, credentials } = this.#options
+    const { clock, credentials } = this.options
     if (credentials !== undefined && clock.now() < this.#probedAt + authenticatedProbeMs) {
       return this.#control.ping(() => this.#sendMarkerIfAwaited())
     }
@@ -248,7 +245,7 @@ export class Link {
   #sendHandshake(): void {
     if (this.#reconcilers.length === 0) return
 
-    const { event, identity, onAccepted } = this.#options
+    const { event, identity, onAccepted } = this.options
     const refresh = { type: 'refresh', eid: identity.asterisk } as const
     this.#markerId = newMarkerId()
     this.#sendControl(this.#needsRefresh ? refresh : silentMarker(event), () => {
@@ -263,7 +260,7 @@ export class Link {
     this.#control.cancel()
     this.#control.publish(message, (response) => {
       if (isSuccess(response)) return onSuccess()
-      this.#options.onRefused(response)
+      this.options.onRefused(response)
       this.#backOff(handshakeRetryMs)
     })
   }
@@ -292,7 +289,7 @@ export class Link {
   }
 
   #sendMarker(callbacks: readonly (() => void)[]): void {
-    const { event, identity, clock } = this.#options
+    const { event, identity, clock } = this.options
     const message = markerMessage(event, this.#markerId, identity.asterisk)
     this.#marker = new PendingMarker(message.eid, callbacks, clock)
     this.#sendControl(message, () => this.#sendMarkerIfAwaited())
@@ -309,7 +306,7 @@ export class Link {
     for (const callback of callbacks) callback()
 
     // Asterisk caches the marker of mailboxes, and would report it to a node of an earlier release.
-    const { event } = this.#options
+    const { event } = this.options
     if (event === 'asterisk-mwi') this.publisher.send('', silentMarker(event))
     this.#sendMarkerIfAwaited()
   }

@@ -18,9 +18,6 @@ interface QueuedState {
 export class Publisher {
   /** The number of states that Asterisk has accepted. */
   deliveredCount = 0
-
-  readonly #options: PublicationOptions
-  readonly #onRefused: () => void
   /** The states of each key, oldest first. No list is empty. */
   readonly #queues = new Map<string, QueuedState[]>()
   readonly #keysInFlight = new Set<string>()
@@ -28,10 +25,10 @@ export class Publisher {
   #queuedCount = 0
 
   /** The publisher closes itself before it calls `onRefused`. */
-  constructor(options: PublicationOptions, onRefused: () => void) {
-    this.#options = options
-    this.#onRefused = onRefused
-  }
+  constructor(
+    private readonly options: PublicationOptions,
+    private readonly onRefused: () => void,
+  ) {}
 
   /** A closed publisher drops all states. */
   get isOpen(): boolean {
@@ -48,7 +45,7 @@ export class Publisher {
     this.close()
     this.#publications = Array.from(
       { length: publicationCount },
-      () => new Publication(this.#options),
+      () => new Publication(this.options),
     )
   }
 
@@ -91,7 +88,7 @@ export class Publisher {
       this.#keysInFlight.delete(key)
       if (!isSuccess(response)) {
         this.close()
-        this.#onRefused()
+        this.onRefused()
         return
       }
 

@@ -37,7 +37,6 @@ export interface WatchdogOptions {
 }
 
 export class Watchdog {
-  readonly #options: WatchdogOptions
   readonly #links: readonly Link[]
   #asterisk: 'unknown' | 'connected' | 'gone' = 'unknown'
   #heardAt = 0
@@ -46,8 +45,7 @@ export class Watchdog {
   /** Undefined while the watchdog is stopped. */
   #cancelTicks: Cancel | undefined
 
-  constructor(options: WatchdogOptions) {
-    this.#options = options
+  constructor(private readonly options: WatchdogOptions) {
     this.#links = Object.values(options.links)
   }
 
@@ -56,7 +54,7 @@ export class Watchdog {
   }
 
   start(): void {
-    const { clock } = this.#options
+    const { clock } = this.options
     this.#heardAt = clock.now()
     this.#tickedAt = clock.now()
     this.#cancelTicks = every(clock, tickMs, () => this.#tick())
@@ -69,7 +67,7 @@ export class Watchdog {
 
   /** Asterisk has sent a request or a response. */
   onActivity(): void {
-    const { node, problems, clock, log } = this.#options
+    const { node, problems, clock, log } = this.options
     this.#heardAt = clock.now()
     if (this.isConnected) return
 
@@ -81,15 +79,15 @@ export class Watchdog {
 
   /** Asterisk has published a state, which it will repeat within this time. */
   onPublication(lifetimeMs: number): void {
-    this.#publicationDueAt = this.#options.clock.now() + lifetimesMax * lifetimeMs
+    this.#publicationDueAt = this.options.clock.now() + lifetimesMax * lifetimeMs
   }
 
   get #address(): string {
-    return addressText(this.#options.socket.peer)
+    return addressText(this.options.socket.peer)
   }
 
   #tick(): void {
-    const now = this.#options.clock.now()
+    const now = this.options.clock.now()
     const pausedMs = now - this.#tickedAt
     const wasStalled = pausedMs > stalledMs
     this.#tickedAt = now
@@ -113,7 +111,7 @@ export class Watchdog {
   }
 
   #checkReports(): void {
-    const { identity, links, problems } = this.#options
+    const { identity, links, problems } = this.options
     if (identity.reported !== undefined || !links['asterisk-devicestate'].isInStep) {
       return problems.clear('no-reports')
     }
@@ -125,12 +123,12 @@ export class Watchdog {
 
   /** A refused link sends no probes, because an Asterisk without the configuration logs each. */
   #probe(): void {
-    if (this.#options.socket.hasPendingRequests) return
+    if (this.options.socket.hasPendingRequests) return
     this.#links.find(({ state }) => state !== 'refused')?.probe()
   }
 
   async #judgeSilence(silentMs: number): Promise<void> {
-    const { socket, identity, problems } = this.#options
+    const { socket, identity, problems } = this.options
     const isRefused = eventPackages.some((event) => problems.has(`${event}-refused`))
     const timeoutMs = isRefused ? goneMs + handshakeRetryMs : goneMs
     if (silentMs < timeoutMs) return
@@ -146,7 +144,7 @@ export class Watchdog {
   }
 
   #disconnect(): void {
-    const { node, socket, problems } = this.#options
+    const { node, socket, problems } = this.options
     // After a reboot the node runs long before Asterisk does.
     const severity = this.#asterisk === 'unknown' ? 'pending' : 'alarm'
     this.#asterisk = 'gone'

@@ -19,18 +19,14 @@ export interface ChannelWatcher<Value> {
 export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInValues[Name]> {
   /** Whether the node has had time to find the other servers, so that no entry is missing. */
   hasJoined = false
-
-  readonly #node: Node
-  readonly #name: Name
-  readonly #log: Log
   readonly #closed = new AbortController()
   #roles: readonly ChannelRole[] | undefined
 
-  constructor(node: Node, name: Name, log: Log) {
-    this.#node = node
-    this.#name = name
-    this.#log = log
-  }
+  constructor(
+    private readonly node: Node,
+    private readonly name: Name,
+    private readonly log: Log,
+  ) {}
 
   get isClosed(): boolean {
     return this.#closed.signal.aborted
@@ -39,17 +35,17 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   /** Calls the watcher until the channel is closed. */
   watch(watcher: ChannelWatcher<Value>): void {
     const { signal } = this.#closed
-    this.#node.addEventListener(
+    this.node.addEventListener(
       'entry',
       ({ detail: { channel, key, entity, value } }) => {
-        if (channel === this.#name) watcher.onEntry(key, entity, value as Value | undefined)
+        if (channel === this.name) watcher.onEntry(key, entity, value as Value | undefined)
       },
       { signal },
     )
-    this.#node.addEventListener(
+    this.node.addEventListener(
       'change',
       ({ detail: { channel, key, before } }) => {
-        if (channel === this.#name) watcher.onChange(key, before as Value | undefined)
+        if (channel === this.name) watcher.onChange(key, before as Value | undefined)
       },
       { signal },
     )
@@ -62,41 +58,41 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   /** The cluster state of a key. */
   get(key: string): Value | undefined {
     if (!this.#can('subscribe')) return undefined
-    return this.#node.get(this.#name, key) as Value | undefined
+    return this.node.get(this.name, key) as Value | undefined
   }
 
   /** What this node publishes for a key. */
   own(key: string): Value | undefined {
     if (!this.#can('publish')) return undefined
-    return this.#node.own(this.#name, key) as Value | undefined
+    return this.node.own(this.name, key) as Value | undefined
   }
 
   keys(): Iterable<string> {
     if (!this.#can('subscribe')) return []
-    return this.#node.snapshot(this.#name).keys()
+    return this.node.snapshot(this.name).keys()
   }
 
   entries(): Iterable<EntryView<Value>> {
     if (!this.#can('subscribe')) return []
-    return this.#node.entries(this.#name) as Iterable<EntryView<Value>>
+    return this.node.entries(this.name) as Iterable<EntryView<Value>>
   }
 
   /** The time of the newest entry of a key. */
   timeOf(key: string): number | undefined {
     if (!this.#can('subscribe')) return undefined
-    const times = this.#node.explain(this.#name, key).entries.map(({ time }) => time)
+    const times = this.node.explain(this.name, key).entries.map(({ time }) => time)
     return times.length === 0 ? undefined : Math.max(...times)
   }
 
   /** The time of the value or the tombstone that decides a lasting key. */
   timeOfWinner(key: string): number | undefined {
-    return this.#can('subscribe') ? this.#node.timeOfWinner(this.#name, key) : undefined
+    return this.#can('subscribe') ? this.node.timeOfWinner(this.name, key) : undefined
   }
 
   /** Whether a lasting key was unset, and not merely never set. */
   hasTombstone(key: string): boolean {
     if (!this.#can('subscribe') || this.get(key) !== undefined) return false
-    return this.#node.explain(this.#name, key).setBy !== undefined
+    return this.node.explain(this.name, key).setBy !== undefined
   }
 
   /**
@@ -108,12 +104,12 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
 
     const write =
       value === undefined
-        ? this.#node.cleanUp(this.#name, key)
-        : this.#node.set(this.#name, key, value as ValueOf<Name>, options)
+        ? this.node.cleanUp(this.name, key)
+        : this.node.set(this.name, key, value as ValueOf<Name>, options)
     write.catch((error: unknown) => {
       if (!(error instanceof LampfieldError)) throw error
       // The node itself has alarms for a full cluster and a full disk.
-      this.#log.debug(`asterisk: cannot publish ${key}: ${error.message}`)
+      this.log.debug(`asterisk: cannot publish ${key}: ${error.message}`)
     })
   }
 
@@ -122,7 +118,7 @@ export class ClusterChannel<Name extends keyof BuiltInValues, Value = BuiltInVal
   }
 
   #can(role: 'publish' | 'subscribe'): boolean {
-    this.#roles ??= this.#node.channels()
-    return this.#roles.some((each) => each.channel === this.#name && each[role])
+    this.#roles ??= this.node.channels()
+    return this.#roles.some((each) => each.channel === this.name && each[role])
   }
 }

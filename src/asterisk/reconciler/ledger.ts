@@ -28,17 +28,15 @@ const unknownKey: KeyRecord<never> = { unacknowledged: [] }
 
 export class Ledger<Value extends string = string> {
   readonly #records = new Map<string, KeyRecord<Value>>()
-  readonly #journal: Journal
-  readonly #isPersistent: (key: string) => boolean
 
-  constructor(journal: Journal, isPersistent: (key: string) => boolean = () => true) {
-    this.#journal = journal
-    this.#isPersistent = isPersistent
-  }
+  constructor(
+    private readonly journal: Journal,
+    private readonly isPersistent: (key: string) => boolean = () => true,
+  ) {}
 
   /** Reads the loaded journal. The first report of a key with a damaged record has unknown age. */
   restore(log: Log): void {
-    for (const [key, json] of this.#journal.entries()) {
+    for (const [key, json] of this.journal.entries()) {
       try {
         this.#records.set(key, decode(json))
       } catch (error) {
@@ -60,13 +58,13 @@ export class Ledger<Value extends string = string> {
     const record = { ...this.get(key), ...change }
     if (isEmpty(record)) {
       this.#records.delete(key)
-      this.#journal.delete(key)
+      this.journal.delete(key)
       return
     }
 
     this.#records.set(key, record)
-    if (this.#isPersistent(key)) this.#journal.set(key, encode(record))
-    else this.#journal.delete(key)
+    if (this.isPersistent(key)) this.journal.set(key, encode(record))
+    else this.journal.delete(key)
   }
 
   /** Records a value as unacknowledged. Returns the list to pass to `acknowledge`. */

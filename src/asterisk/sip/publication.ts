@@ -31,7 +31,6 @@ export interface PublicationOptions {
 }
 
 export class Publication {
-  readonly #options: PublicationOptions
   readonly #from: string
   #callId = randomUUID()
   #sequence = 0
@@ -39,8 +38,7 @@ export class Publication {
   #challenge: { readonly header: string; nonceCount: number } | undefined
   #cancelRequest: Cancel | undefined
 
-  constructor(options: PublicationOptions) {
-    this.#options = options
+  constructor(private readonly options: PublicationOptions) {
     this.#from = `<${options.uri}>;tag=${randomUUID()}`
   }
 
@@ -63,7 +61,7 @@ export class Publication {
    * authenticated (RFC 3261, 9.2 and 22.1).
    */
   ping(onResponse: OnResponse): void {
-    const { uri } = this.#options
+    const { uri } = this.options
     const headers: SipHeaders = [
       ['from', this.#from],
       ['to', `<${uri}>`],
@@ -79,14 +77,14 @@ export class Publication {
   }
 
   #request(request: SipRequest, onResponse: OnResponse): void {
-    this.#cancelRequest = this.#options.socket.request(request, (response) => {
+    this.#cancelRequest = this.options.socket.request(request, (response) => {
       this.#cancelRequest = undefined
       onResponse(response)
     })
   }
 
   #sendPublish(body: string, onResponse: OnResponse): void {
-    const { uri } = this.#options
+    const { uri } = this.options
     this.#request({ method: 'PUBLISH', uri, headers: this.#nextHeaders(), body }, (response) => {
       // Asterisk has restarted, or the publication has expired.
       if (response.status === 412 && this.#entityTag !== undefined && body !== '') {
@@ -102,7 +100,7 @@ export class Publication {
   }
 
   #nextHeaders(): SipHeaders {
-    const { uri, event, credentials } = this.#options
+    const { uri, event, credentials } = this.options
     this.#sequence += 1
     const headers: [string, string][] = [
       ['from', this.#from],
@@ -127,7 +125,7 @@ export class Publication {
   /** Returns whether the request should be repeated with the challenge of this response. */
   #acceptChallenge(response: SipResponse): boolean {
     const header = challengeOf(response)
-    if (header === undefined || this.#options.credentials === undefined) return false
+    if (header === undefined || this.options.credentials === undefined) return false
 
     const areCredentialsWrong = this.#challenge?.nonceCount === 1 && !isStale(header)
     this.#challenge = areCredentialsWrong ? undefined : { header, nonceCount: 0 }

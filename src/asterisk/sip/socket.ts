@@ -41,8 +41,6 @@ export interface SipSocketOptions {
 export class SipSocket {
   /** The numbers of dropped datagrams: from other hosts, and unreadable ones. */
   readonly dropped = { foreign: 0, malformed: 0 }
-
-  readonly #options: SipSocketOptions
   readonly #clients: ClientTransactions
   readonly #servers = new ServerTransactions()
   #socket: UdpSocket | undefined
@@ -50,8 +48,7 @@ export class SipSocket {
   /** Defined while Asterisk boots. */
   #boot: { readonly responses: readonly Datagram[]; readonly cancelRepeat: Cancel } | undefined
 
-  constructor(options: SipSocketOptions) {
-    this.#options = options
+  constructor(private readonly options: SipSocketOptions) {
     this.#peer = options.peer
     this.#clients = new ClientTransactions(options.listen, options.clock, (text) =>
       this.#send({ text, to: this.#peer }),
@@ -68,7 +65,7 @@ export class SipSocket {
   }
 
   async open(handler: SipHandler): Promise<void> {
-    const { listen, udp, log } = this.#options
+    const { listen, udp, log } = this.options
     try {
       this.#socket = await udp.bind(
         listen,
@@ -100,13 +97,13 @@ export class SipSocket {
 
   /** Whether nothing listens at the address of Asterisk. */
   isPeerClosed(): Promise<boolean> {
-    const { listen, udp } = this.#options
+    const { listen, udp } = this.options
     return udp.isClosed(listen.host, this.#peer)
   }
 
   /** Returns to the configured port of Asterisk. */
   resetPeer(): void {
-    this.#peer = this.#options.peer
+    this.#peer = this.options.peer
   }
 
   #send({ text, to }: Datagram): void {
@@ -114,7 +111,7 @@ export class SipSocket {
   }
 
   #onDatagram(data: Buffer, from: Address, handler: SipHandler): void {
-    const { listen, peer } = this.#options
+    const { listen, peer } = this.options
     // An Asterisk that is bound to all addresses sends from the address that it sends to.
     if (from.host !== peer.host && from.host !== listen.host) {
       this.dropped.foreign += 1
@@ -155,7 +152,7 @@ export class SipSocket {
   }
 
   #repeatDuringBoot(response: Datagram): void {
-    const { clock } = this.#options
+    const { clock } = this.options
     const deadline = clock.now() + bootRepeat.timeoutMs
     const responses = [...(this.#boot?.responses ?? []), response]
 
@@ -184,7 +181,7 @@ export class SipSocket {
     } catch (error) {
       if (!(error instanceof LampfieldError)) throw error
       this.dropped.malformed += 1
-      this.#options.log.debug(`asterisk: ${error.message}`)
+      this.options.log.debug(`asterisk: ${error.message}`)
       return undefined
     }
   }

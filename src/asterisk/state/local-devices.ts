@@ -23,15 +23,13 @@ export interface LocalDevicesOptions extends DeviceContext {
 }
 
 export class LocalDevices {
-  readonly #options: LocalDevicesOptions
   readonly #ownership: Ownership
   readonly #ledger: Ledger<DeviceState>
   /** The devices that Asterisk has reported since the node last sent them. */
   readonly #reportedSinceSent = new Set<string>()
 
-  constructor(options: LocalDevicesOptions) {
+  constructor(private readonly options: LocalDevicesOptions) {
     const ownership = new Ownership(options)
-    this.#options = options
     this.#ownership = ownership
     this.#ledger = new Ledger(options.journal, (device) => ownership.ownerOf(device) !== 'asterisk')
   }
@@ -49,7 +47,7 @@ export class LocalDevices {
 
   /** Publishes the snapshot of a planned restart. Asterisk corrects it soon. */
   restore(snapshot: DeviceStates): void {
-    const { filter, log } = this.#options
+    const { filter, log } = this.options
     this.#ledger.restore(log)
 
     for (const [device, state] of snapshot) {
@@ -62,7 +60,7 @@ export class LocalDevices {
   // From Asterisk to the cluster
 
   onReport(device: string, report: Report): void {
-    const { cluster, filter, log } = this.#options
+    const { cluster, filter, log } = this.options
     const owner = this.#ownership.ownerOf(device)
     const state = stateOf(device, report)
     if (!filter.isAccepted(device)) {
@@ -147,7 +145,7 @@ export class LocalDevices {
 
   /** Does nothing until the link is in step, because Asterisk may have a newer state. */
   reconcile(device: string): void {
-    const { link, cluster } = this.#options
+    const { link, cluster } = this.options
     if (!link.isInStep || cluster.isClosed) return
 
     const owner = this.#ownership.ownerOf(device)
@@ -156,7 +154,7 @@ export class LocalDevices {
   }
 
   #reconcileAll(): void {
-    const { node, cluster, filter } = this.#options
+    const { node, cluster, filter } = this.options
     const devices = new Set([...this.#knownSwitches(), ...this.#ownership.claimedDevices()])
     for (const { entity, key } of cluster.entries()) {
       if (entity === node.entity || filter.isSharedSwitch(key)) devices.add(key)
@@ -165,7 +163,7 @@ export class LocalDevices {
   }
 
   #reconcileSwitch(device: string): void {
-    const { cluster, filter, nightMode } = this.#options
+    const { cluster, filter, nightMode } = this.options
     const desired = cluster.hasTombstone(device) ? noState : cluster.get(device)
     const action = this.#actionFor(device, desired)
 
@@ -180,7 +178,7 @@ export class LocalDevices {
   }
 
   #reconcileProgramState(device: string): void {
-    const { cluster, filter } = this.#options
+    const { cluster, filter } = this.options
     if (!filter.isSent(device)) return
 
     const desired = cluster.own(device) ?? noState
@@ -196,7 +194,7 @@ export class LocalDevices {
   }
 
   #actionFor(device: string, desired: DeviceState | undefined): Action<DeviceState> {
-    const { cluster, filter } = this.#options
+    const { cluster, filter } = this.options
     const { observed = noState, unacknowledged } = this.#ledger.get(device)
     const canSeed =
       observed !== noState && filter.isAccepted(device) && cluster.own(device) === undefined
@@ -205,7 +203,7 @@ export class LocalDevices {
 
   /** Asterisk need not echo a state, so a marker behind it is the acknowledgement. */
   #send(device: string, state: DeviceState): void {
-    const { node, link } = this.#options
+    const { node, link } = this.options
     const expected = this.#ledger.expectEcho(device, state)
     this.#reportedSinceSent.delete(device)
 
@@ -216,11 +214,11 @@ export class LocalDevices {
       if (wasReported) this.reconcile(device)
     }
     const slot = { entity: node.entity, device }
-    sendState(this.#options, slot, state, () => link.afterQueuedReports(onMarker))
+    sendState(this.options, slot, state, () => link.afterQueuedReports(onMarker))
   }
 
   #knownSwitches(): string[] {
-    return this.#ledger.keys().filter((device) => this.#options.filter.isSharedSwitch(device))
+    return this.#ledger.keys().filter((device) => this.options.filter.isSharedSwitch(device))
   }
 }
 

@@ -43,22 +43,20 @@ export interface MailboxesOptions {
 }
 
 export class Mailboxes implements Reconciler {
-  readonly #options: MailboxesOptions
   readonly #cluster: ClusterChannel<'mwi'>
   readonly #ledger: Ledger
   readonly #guesser: StorageGuesser
   /** A mailbox is missing while its cached count is uncertain. */
   readonly #cache = new Map<string, Cached>()
 
-  constructor(options: MailboxesOptions) {
-    this.#options = options
+  constructor(private readonly options: MailboxesOptions) {
     this.#cluster = new ClusterChannel(options.node, 'mwi', options.log)
     this.#ledger = options.ledger
     this.#guesser = new StorageGuesser(options.clock)
   }
 
   restore(): void {
-    this.#ledger.restore(this.#options.log)
+    this.#ledger.restore(this.options.log)
   }
 
   start(): void {
@@ -103,7 +101,7 @@ export class Mailboxes implements Reconciler {
   }
 
   onReport(mailbox: string, report: Report): void {
-    const { settings, log } = this.#options
+    const { settings, log } = this.options
     const { mailboxesIn, mailboxStorage = 'auto' } = settings
     if (mailboxesIn?.test(mailbox) === false) {
       return logReport(log, mailbox, report.value, { kind: 'ignored', rule: 'filtered' })
@@ -122,7 +120,7 @@ export class Mailboxes implements Reconciler {
     const { value, isLive } = report
     const before = this.#recordOf(mailbox)
     const verdict = verdictOf(report, before)
-    logReport(this.#options.log, mailbox, value, verdict)
+    logReport(this.options.log, mailbox, value, verdict)
 
     // If the report has crossed a count from the node, the cache can have either.
     const mayHaveCrossed = isLive
@@ -142,7 +140,7 @@ export class Mailboxes implements Reconciler {
 
     if (verdict.kind === 'change') {
       // A message that waits only on this server must light the lamp, whenever it was left.
-      const waitsHere = counts.newMessages > 0 && this.#options.settings.mailboxStorage !== 'shared'
+      const waitsHere = counts.newMessages > 0 && this.options.settings.mailboxStorage !== 'shared'
       if (isLive || waitsHere) {
         const isNews = value !== before.observed || value !== this.#clusterValue(mailbox)
         if (isNews) return this.#cluster.publish(mailbox, counts)
@@ -176,7 +174,7 @@ export class Mailboxes implements Reconciler {
 
   #wasJustSent(mailbox: string): boolean {
     const cached = this.#cache.get(mailbox)
-    if (cached?.kind === 'delivered') return this.#options.clock.now() - cached.at < crossingMs
+    if (cached?.kind === 'delivered') return this.options.clock.now() - cached.at < crossingMs
     return cached?.kind === 'sent'
   }
 
@@ -188,7 +186,7 @@ export class Mailboxes implements Reconciler {
 
   /** `isReplaced`: the cluster has just replaced or withdrawn an earlier count. */
   #reconcile(mailbox: string, { isReplaced = false } = {}): void {
-    const { settings, link } = this.#options
+    const { settings, link } = this.options
     if (!link.isInStep) return
 
     this.#markSynced(mailbox)
@@ -206,7 +204,7 @@ export class Mailboxes implements Reconciler {
   }
 
   #send(mailbox: string, value: string): void {
-    const { link, clock } = this.#options
+    const { link, clock } = this.options
     const { newMessages, oldMessages } = parseCounts(value)
     const message = {
       type: 'mailboxstate',
@@ -226,7 +224,7 @@ export class Mailboxes implements Reconciler {
 
   /** Records that whatever Asterisk counts from now on is newer than the cluster's entry. */
   #markSynced(mailbox: string): void {
-    const { link, settings } = this.#options
+    const { link, settings } = this.options
     if (!link.isInStep) return
 
     // On shared storage, the cluster's entry is also what this Asterisk would count.

@@ -13,12 +13,9 @@ import { noState, type DeviceContext } from './device-context.ts'
 export type Owner = 'asterisk' | 'program' | 'cluster'
 
 export class Ownership {
-  readonly #context: DeviceContext
   readonly #copied = new Map<string, DeviceState>()
 
-  constructor(context: DeviceContext) {
-    this.#context = context
-  }
+  constructor(private readonly context: DeviceContext) {}
 
   /** The entries of this node that copy a state of Asterisk. */
   get copied(): ReadonlyMap<string, DeviceState> {
@@ -26,7 +23,7 @@ export class Ownership {
   }
 
   ownerOf(device: string): Owner {
-    const { cluster, filter, sentStates } = this.#context
+    const { cluster, filter, sentStates } = this.context
     if (filter.isSharedSwitch(device)) return 'cluster'
 
     const isSetByProgram = !this.#copied.has(device) && cluster.own(device) !== undefined
@@ -35,7 +32,7 @@ export class Ownership {
 
   /** Asterisk reports its states again after a restart, so the node does not persist them. */
   copyToCluster(device: string, state: DeviceState): void {
-    const { cluster } = this.#context
+    const { cluster } = this.context
     const value = state === noState ? undefined : state
     if (this.#copied.get(device) === value && cluster.own(device) === value) return
 
@@ -46,7 +43,7 @@ export class Ownership {
 
   /** If the entry of this node differs from the copied state, a program has taken it over. */
   onOwnEntry(device: string): void {
-    const { cluster, filter } = this.#context
+    const { cluster, filter } = this.context
     const copied = this.#copied.get(device)
     if (copied === undefined || copied === cluster.own(device)) return
 
@@ -56,19 +53,19 @@ export class Ownership {
 
   /** A claim lets a program own a device without an entry, until Asterisk has dropped its state. */
   addClaim(device: string): void {
-    this.#context.sentStates.add(this.#slotOf(device))
+    this.context.sentStates.add(this.#slotOf(device))
   }
 
   releaseClaim(device: string): void {
-    this.#context.sentStates.delete(this.#slotOf(device))
+    this.context.sentStates.delete(this.#slotOf(device))
   }
 
   claimedDevices(): string[] {
-    const { node, sentStates } = this.#context
+    const { node, sentStates } = this.context
     return sentStates.list().flatMap(({ entity, device }) => (entity === node.entity ? device : []))
   }
 
   #slotOf(device: string): DeviceSlot {
-    return { entity: this.#context.node.entity, device }
+    return { entity: this.context.node.entity, device }
   }
 }

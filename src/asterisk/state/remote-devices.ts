@@ -14,27 +14,23 @@ import { noState, sendState, type DeviceContext } from './device-context.ts'
 const phone = /^(PJSIP|SIP|IAX2)\//i
 
 export class RemoteDevices {
-  readonly #context: DeviceContext
-
-  constructor(context: DeviceContext) {
-    this.#context = context
-  }
+  constructor(private readonly context: DeviceContext) {}
 
   send(slot: DeviceSlot, state: DeviceState): void {
     if (state === noState) return this.withdraw(slot)
     if (!this.#canSend) return
 
-    this.#context.sentStates.add(slot)
-    sendState(this.#context, slot, state)
+    this.context.sentStates.add(slot)
+    sendState(this.context, slot, state)
   }
 
   withdraw(slot: DeviceSlot): void {
     if (!this.#canSend) return
 
-    const { node, sentStates } = this.#context
+    const { node, sentStates } = this.context
     const isRemotePhone = phone.test(slot.device) && slot.entity !== node.entity
     const state = isRemotePhone ? 'INVALID' : noState
-    sendState(this.#context, slot, state, () => sentStates.delete(slot))
+    sendState(this.context, slot, state, () => sentStates.delete(slot))
   }
 
   /** Sends all desired states, and withdraws the others. */
@@ -45,7 +41,7 @@ export class RemoteDevices {
 
   /** Withdraws what this run or an earlier one has sent, and no live server reports now. */
   withdrawStale(): void {
-    const { node, cluster, sentStates } = this.#context
+    const { node, cluster, sentStates } = this.context
     if (!cluster.hasJoined) return
 
     const desired = new Set(Array.from(this.#desired(), ({ slot }) => slotKey(slot)))
@@ -55,7 +51,7 @@ export class RemoteDevices {
   }
 
   *#desired(): Generator<{ slot: DeviceSlot; state: DeviceState }> {
-    const { node, cluster, filter } = this.#context
+    const { node, cluster, filter } = this.context
     for (const { entity, key: device, value: state, counted } of cluster.entries()) {
       if (!counted || entity === node.entity || filter.isSharedSwitch(device)) continue
       if (filter.isSent(device)) yield { slot: { entity, device }, state }
@@ -67,7 +63,7 @@ export class RemoteDevices {
    * any report will never show that ID.
    */
   get #canSend(): boolean {
-    const { link, identity } = this.#context
+    const { link, identity } = this.context
     return link.publisher.isOpen && (!identity.isUncertain || link.isInStep)
   }
 }

@@ -19,19 +19,16 @@ export interface JournalOptions {
 }
 
 export class Journal {
-  readonly #options: JournalOptions
   readonly #values = new Map<string, string>()
   readonly #unwritten: string[] = []
   /** After a crash or a failed write the file is `torn`, and the next write replaces it. */
   #lineCount: number | 'torn' = 0
   #flushing: Promise<void> | undefined
 
-  constructor(options: JournalOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: JournalOptions) {}
 
   async load(): Promise<void> {
-    const { path, files, onError } = this.#options
+    const { path, files, onError } = this.options
     if (path === undefined) return
 
     const content = await files.read(path).catch(onError)
@@ -81,7 +78,7 @@ export class Journal {
   }
 
   #enqueue(line: string): void {
-    const { path } = this.#options
+    const { path } = this.options
     if (path === undefined) return
 
     this.#unwritten.push(line)
@@ -91,17 +88,17 @@ export class Journal {
   async #flush(path: string): Promise<void> {
     try {
       while (this.#unwritten.length > 0) await this.#write(path, this.#unwritten.splice(0))
-      this.#options.onWritten()
+      this.options.onWritten()
     } catch (error) {
       this.#lineCount = 'torn'
-      this.#options.onError(error as Error)
+      this.options.onError(error as Error)
     } finally {
       this.#flushing = undefined
     }
   }
 
   #write(path: string, lines: readonly string[]): Promise<void> {
-    const { files } = this.#options
+    const { files } = this.options
     const linesMax = 2 * this.size + spareLines
     if (this.#lineCount !== 'torn' && this.#lineCount + lines.length < linesMax) {
       this.#lineCount += lines.length

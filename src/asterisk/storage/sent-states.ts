@@ -14,32 +14,28 @@ export interface DeviceSlot {
 export const slotKey = ({ entity, device }: DeviceSlot): string => `${entity} ${device}`
 
 export class SentStates {
-  readonly #journal: Journal
-
-  constructor(journal: Journal) {
-    this.#journal = journal
-  }
+  constructor(private readonly journal: Journal) {}
 
   get size(): number {
-    return this.#journal.size
+    return this.journal.size
   }
 
   list(): DeviceSlot[] {
-    return this.#journal.entries().map(([key]) => {
+    return this.journal.entries().map(([key]) => {
       const space = key.indexOf(' ')
       return { entity: key.slice(0, space), device: key.slice(space + 1) }
     })
   }
 
   has(slot: DeviceSlot): boolean {
-    return this.#journal.has(slotKey(slot))
+    return this.journal.has(slotKey(slot))
   }
 
   add(slot: DeviceSlot): void {
-    this.#journal.set(slotKey(slot))
+    this.journal.set(slotKey(slot))
   }
 
   delete(slot: DeviceSlot): void {
-    this.#journal.delete(slotKey(slot))
+    this.journal.delete(slotKey(slot))
   }
 }

@@ -26,15 +26,12 @@ export class Store {
   readonly astdb: Journal
   /** Maps the node's default entity ID to the one that it adopted from Asterisk. */
   readonly entities: Journal
-
-  readonly #options: StoreOptions
   readonly #journals: Journal[] = []
   /** The suffixes of the journals whose last read or write failed. */
   readonly #failing = new Set<string>()
 
-  constructor(options: StoreOptions) {
+  constructor(private readonly options: StoreOptions) {
     const { files, clock, log } = options
-    this.#options = options
 
     this.sentStates = new SentStates(this.#addJournal(''))
     this.savedStates = new SavedStates(this.#pathOf('.own'), files, clock, log)
@@ -58,14 +55,14 @@ export class Store {
   }
 
   #pathOf(suffix: string): string | undefined {
-    const { path } = this.#options
+    const { path } = this.options
     return path === undefined ? undefined : path + suffix
   }
 
   #addJournal(suffix: string): Journal {
     const journal = new Journal({
       path: this.#pathOf(suffix),
-      files: this.#options.files,
+      files: this.options.files,
       onWritten: () => this.#onWritten(suffix),
       onError: (error) => this.#onError(suffix, error),
     })
@@ -75,7 +72,7 @@ export class Store {
 
   /** The journals share a disk, and so one problem, which lasts until all are written again. */
   #onError(suffix: string, error: Error): void {
-    const { problems, log } = this.#options
+    const { problems, log } = this.options
     const { message, stack } = error
     if (!isSystemError(error) && !this.#failing.has(suffix)) {
       log.error(`asterisk: internal error in a journal: ${message}`, { stack })
@@ -92,6 +89,6 @@ export class Store {
 
   #onWritten(suffix: string): void {
     this.#failing.delete(suffix)
-    if (this.#failing.size === 0) this.#options.problems.clear('journal')
+    if (this.#failing.size === 0) this.options.problems.clear('journal')
   }
 }

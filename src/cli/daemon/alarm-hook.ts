@@ -18,13 +18,14 @@ interface Notice {
 
 /** Runs one program at a time, so that the end of an alarm never overtakes its beginning. */
 export class AlarmHook {
-  readonly #runner: HookRunner
   /** The first notice is the one whose program runs. */
   readonly #queue: Notice[] = []
   #settings: Settings['hooks'] | undefined
 
-  constructor(node: Node, runner: HookRunner) {
-    this.#runner = runner
+  constructor(
+    node: Node,
+    private readonly runner: HookRunner,
+  ) {
     node.monitorPlugins.observers.add((condition, phase) =>
       this.#add(noticeOf(node, condition, phase)),
     )
@@ -33,13 +34,13 @@ export class AlarmHook {
   /** Replaces the settings. Without any, no further program is started. */
   use(settings: Settings['hooks'] | undefined): void {
     this.#settings = settings
-    if (settings?.onAlarm !== undefined) this.#runner.check(settings.onAlarm)
+    if (settings?.onAlarm !== undefined) this.runner.check(settings.onAlarm)
   }
 
   #add(notice: Notice): void {
     if (this.#settings?.onAlarm === undefined) return
     if (this.#queue.length >= waitingMax) {
-      this.#runner.counts.hook_changes_dropped += 1
+      this.runner.counts.hook_changes_dropped += 1
       return
     }
 
@@ -54,7 +55,7 @@ export class AlarmHook {
       const args = [kind, phase, server, sentence]
 
       if (program !== undefined) {
-        await this.#runner.run({ program, args, cause: `the alarm ${kind}`, timeLimitS })
+        await this.runner.run({ program, args, cause: `the alarm ${kind}`, timeLimitS })
       }
       this.#queue.shift()
     }

@@ -38,9 +38,6 @@ type Phase =
   | { readonly kind: 'running' }
 
 export class ChangeHook {
-  readonly #node: Node
-  readonly #runner: HookRunner
-  readonly #log: Log
   readonly #file: RestartFile<readonly SeenTuple[]>
   /** The next run of each device. Changes that come meanwhile are combined into it. */
   readonly #waiting = new Map<string, Change>()
@@ -50,10 +47,12 @@ export class ChangeHook {
   #settings: Settings['hooks'] | undefined
   #matches: (key: string) => boolean = () => false
 
-  constructor(node: Node, runner: HookRunner, dataDirectory: string, log: Log) {
-    this.#log = log
-    this.#node = node
-    this.#runner = runner
+  constructor(
+    private readonly node: Node,
+    private readonly runner: HookRunner,
+    dataDirectory: string,
+    private readonly log: Log,
+  ) {
     this.#file = new RestartFile({
       path: join(dataDirectory, 'hook-states'),
       failure: () => 'on_change misses the changes during this restart',
@@ -77,7 +76,7 @@ export class ChangeHook {
     this.#matches = matcher(...(settings?.pattern ?? []))
 
     if (settings?.onChange === undefined) this.#waiting.clear()
-    else this.#runner.check(settings.onChange)
+    else this.runner.check(settings.onChange)
   }
 
   /** Continues after a planned restart. Call it before the node starts. */
@@ -92,9 +91,9 @@ export class ChangeHook {
   /** Waits until the started node has joined, and then reports what changed during a restart. */
   async catchUp(): Promise<void> {
     try {
-      await this.#node.until((node) => node.hasJoined(), { signal: AbortSignal.timeout(joinMaxMs) })
+      await this.node.until((node) => node.hasJoined(), { signal: AbortSignal.timeout(joinMaxMs) })
     } catch (error) {
-      this.#log.debug(`on_change no longer waits for the initial sync: ${messageOf(error)}`)
+      this.log.debug(`on_change no longer waits for the initial sync: ${messageOf(error)}`)
     }
 
     const saved = this.#phase.kind === 'resuming' ? this.#phase.saved : undefined
@@ -129,7 +128,7 @@ export class ChangeHook {
   #reportedStates(): Seen | undefined {
     if (this.#settings?.onChange === undefined) return undefined
     if (this.#phase.kind === 'resuming') return this.#phase.saved
-    if (this.#node.status !== 'running') return undefined
+    if (this.node.status !== 'running') return undefined
 
     const states = this.#currentStates()
     for (const [id, { before }] of this.#waiting) states.set(id, before)
@@ -139,9 +138,9 @@ export class ChangeHook {
   /** The result includes keys outside `pattern`, because a restart can change that setting. */
   #currentStates(): States {
     const states = new Map<string, string>()
-    for (const { channel, subscribe } of this.#node.channels()) {
+    for (const { channel, subscribe } of this.node.channels()) {
       if (!subscribe || !eventNames.some((name) => name === channel)) continue
-      for (const [key, value] of this.#node.snapshot(channel)) {
+      for (const [key, value] of this.node.snapshot(channel)) {
         states.set(`${channel} ${key}`, argument(value))
       }
     }
@@ -156,7 +155,7 @@ export class ChangeHook {
 
     const earlier = this.#waiting.get(id)
     if (earlier === undefined && this.#waiting.size >= waitingMax) {
-      this.#runner.counts.hook_changes_dropped += 1
+      this.runner.counts.hook_changes_dropped += 1
     } else this.#waiting.set(id, { ...change, before: (earlier ?? change).before })
     this.#runWaiting()
   }
@@ -169,7 +168,7 @@ export class ChangeHook {
 
       this.#waiting.delete(id)
       const args = [...channelAndKey(id), before, after]
-      const ended = this.#runner
+      const ended = this.runner
         .run({ program, args, cause: id, timeLimitS, isInitial })
         .finally(() => {
           this.#running.delete(id)

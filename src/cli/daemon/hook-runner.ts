@@ -27,20 +27,18 @@ interface Run {
 export class HookRunner {
   /** Counters for the metrics. */
   readonly counts = { hook_runs: 0, hook_failures: 0, hook_changes_dropped: 0 }
-  readonly #log: Log
-  readonly #dataDirectory: string
   /** The end of each run in progress, by the controller that kills its process. */
   readonly #running = new Map<AbortController, Promise<void>>()
 
-  constructor(log: Log, dataDirectory: string) {
-    this.#log = log
-    this.#dataDirectory = dataDirectory
-  }
+  constructor(
+    private readonly log: Log,
+    private readonly dataDirectory: string,
+  ) {}
 
   /** Logs a warning if the program cannot be started. */
   check(program: string): void {
     const fault = hookFault(program)
-    if (fault !== undefined) this.#log.warn(`the hook ${program} cannot run: ${fault}`)
+    if (fault !== undefined) this.log.warn(`the hook ${program} cannot run: ${fault}`)
   }
 
   /** Resolves when the process has exited. A failure is logged. */
@@ -68,7 +66,7 @@ export class HookRunner {
   async #spawn({ program, args, cause, isInitial }: Run, kill: AbortSignal): Promise<void> {
     const env = {
       ...Object.fromEntries(Object.entries(process.env).filter(([name]) => inherited.test(name))),
-      LAMPFIELD_DATA_DIR: this.#dataDirectory,
+      LAMPFIELD_DATA_DIR: this.dataDirectory,
       ...(isInitial === true && { LAMPFIELD_INITIAL: '1' }),
     }
 
@@ -84,7 +82,7 @@ export class HookRunner {
     } catch (error) {
       const reason = hookFault(program) ?? (error as Error).message
       this.counts.hook_failures += 1
-      this.#log.error(`the hook ${program} failed for ${cause}: ${reason}`)
+      this.log.error(`the hook ${program} failed for ${cause}: ${reason}`)
     }
   }
 }

@@ -40,11 +40,12 @@ interface View {
 export class DemoCluster {
   readonly servers: readonly [DemoServer, DemoServer, DemoServer]
   readonly #directory = mkdtempSync(join(tmpdir(), 'lampfield-demo-'))
-  readonly #output: Output
 
   /** The servers and their files are removed when this process exits. */
-  constructor(output: Output, pagePorts: readonly number[] = []) {
-    this.#output = output
+  constructor(
+    private readonly output: Output,
+    pagePorts: readonly number[] = [],
+  ) {
     this.servers = [
       new DemoServer('pbx1', this.#directory, pagePorts[0]),
       new DemoServer('pbx2', this.#directory, pagePorts[1]),
@@ -63,7 +64,7 @@ export class DemoCluster {
 
   /** Resolves with false if the servers do not show the result of the step in time. */
   async perform({ text, act, lamps }: Step): Promise<boolean> {
-    const output = this.#output
+    const output = this.output
     output.write(`${text}\n`)
 
     const startMs = performance.now()

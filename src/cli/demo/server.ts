@@ -5,17 +5,17 @@ import { ControlClient } from '../../control/client/client.ts'
 import { firewallUrl, type FirewallRules } from './firewall.ts'
 
 export class DemoServer {
-  readonly name: string
   readonly client: ControlClient
-  readonly #directory: string
   #process: ChildProcess | undefined
   #rules: FirewallRules
 
   /** All servers share `directory`, which has the cluster key in the file `key`. */
-  constructor(name: string, directory: string, pagePort?: number) {
-    this.name = name
+  constructor(
+    readonly name: string,
+    private readonly directory: string,
+    pagePort?: number,
+  ) {
     this.client = new ControlClient(join(directory, name))
-    this.#directory = directory
     this.#rules = { isBlocking: false, pagePort }
   }
 
@@ -38,8 +38,8 @@ export class DemoServer {
       '--listen': '127.0.0.1:0',
       '--name': this.name,
       '--data-dir': this.client.dataDirectory,
-      '--cluster': basename(this.#directory),
-      '--key-file': join(this.#directory, 'key'),
+      '--cluster': basename(this.directory),
+      '--key-file': join(this.directory, 'key'),
       ...(pagePort !== undefined && { '--http': String(pagePort), '--page-url': this.pageUrl }),
     }
     const program = [...process.execArgv, '--import', firewallUrl, process.argv[1] ?? '']

@@ -29,16 +29,15 @@ export class Draft {
   readonly #changes = new Map<string, Change>()
   /** Each file is read once, so that a change follows from exactly the content that it replaces. */
   readonly #found = new Map<string, Content>()
-  /**
-   * A new file beside these gets the attributes of the first that exists, so that Asterisk can read
-   * it and others cannot.
-   */
-  readonly #models: readonly string[]
   readonly #steps: Step[] = []
 
-  constructor(models: readonly string[] = []) {
-    this.#models = models
-  }
+  constructor(
+    /**
+     * A new file beside these gets the attributes of the first that exists, so that Asterisk can read
+     * it and others cannot.
+     */
+    private readonly models: readonly string[] = [],
+  ) {}
 
   /**
    * Asterisk does not load a file that includes a missing one. So new files come first, and files
@@ -112,7 +111,7 @@ export class Draft {
       ...(earlier?.reasons ?? []),
       isSame ? 'keep other users from reading it' : reason,
     ])
-    const model = this.#models.find((each) => dirname(each) === dirname(file) && isFile(each))
+    const model = this.models.find((each) => dirname(each) === dirname(file) && isFile(each))
     this.#changes.set(file, {
       ...earlier,
       ...options,

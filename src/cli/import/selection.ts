@@ -7,7 +7,6 @@ import { printable, refusal, type Fault, type Row } from './row.ts'
 
 /** The values of one family or of all, each key once. Throws at the first value beyond a limit. */
 export class Selection {
-  readonly #fileName: string
   readonly #family: string | undefined
   readonly #byKey = new Map<string, Row>()
   readonly #faults: Fault[] = []
@@ -16,8 +15,10 @@ export class Selection {
   #hasFamilies = false
   #requestBytes = JSON.stringify({ values: [] }).length
 
-  constructor(fileName: string, family: string | undefined) {
-    this.#fileName = fileName
+  constructor(
+    private readonly fileName: string,
+    family: string | undefined,
+  ) {
     this.#family = family?.replaceAll(/^\/|\/$/g, '')
   }
 
@@ -96,11 +97,11 @@ export class Selection {
 
     if (this.#byKey.size > importLimits.values) {
       const limit = counted(importLimits.values, 'value')
-      throw refusal(`${this.#fileName}:${line}: there are more than ${limit}: split the file`)
+      throw refusal(`${this.fileName}:${line}: there are more than ${limit}: split the file`)
     }
     if (this.#requestBytes > importLimits.requestBytes) {
       const limit = `${importLimits.requestBytes / 1e6} MB as JSON`
-      throw refusal(`${this.#fileName}:${line}: the values take more than ${limit}: split the file`)
+      throw refusal(`${this.fileName}:${line}: the values take more than ${limit}: split the file`)
     }
   }
 }

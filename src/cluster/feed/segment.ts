@@ -62,15 +62,12 @@ export class Segment {
   #updateCount = 0
   #liveCount = 0
   #writeCount = 0
-  readonly #withdrawals: Withdrawals
 
   /** `start` is the number of updates in the feed before this segment. */
   constructor(
     readonly start: number,
-    withdrawals: Withdrawals = new Withdrawals(),
-  ) {
-    this.#withdrawals = withdrawals
-  }
+    private readonly withdrawals: Withdrawals = new Withdrawals(),
+  ) {}
 
   get length(): number {
     return this.start + this.#updateCount
@@ -86,7 +83,7 @@ export class Segment {
 
   /** The empty segment into which the author compacts this one. */
   next(): Segment {
-    return new Segment(this.length, new Withdrawals(this.#withdrawals))
+    return new Segment(this.length, new Withdrawals(this.withdrawals))
   }
 
   /** The stored text of a key. Undefined for a key that this segment does not have. */
@@ -173,12 +170,12 @@ export class Segment {
     if (isLive && !wasLive) this.#liveCount += 1
     if (wasLive && !isLive) this.#liveCount -= 1
 
-    if (wasLive && !isLive && this.#withdrawals.wouldBeOverlooked(idOf(change))) {
+    if (wasLive && !isLive && this.withdrawals.wouldBeOverlooked(idOf(change))) {
       map.delete(key)
       return
     }
-    if (!isLive) this.#withdrawals.add(idOf(change))
-    else if (before === withdrawn) this.#withdrawals.delete(idOf(change))
+    if (!isLive) this.withdrawals.add(idOf(change))
+    else if (before === withdrawn) this.withdrawals.delete(idOf(change))
 
     // Yjs reserves much memory for each array and object that it reads. A string takes little.
     map.set(key, text)

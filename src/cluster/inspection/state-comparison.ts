@@ -18,7 +18,6 @@ import type { Finding } from './findings.ts'
 const keysMax = 5
 
 export class StateComparison {
-  readonly #states: ReadonlyMap<string, ClusterState>
   /** The keys of each channel that have changed here during the comparison. */
   readonly #changed: ReadonlyMap<string, ReadonlySet<string>>
   /** The slots of each channel. */
@@ -27,8 +26,10 @@ export class StateComparison {
   #lastFindings: ReadonlySet<string> = new Set()
 
   /** Abort the signal when the comparison is over. */
-  constructor(states: ReadonlyMap<string, ClusterState>, signal: AbortSignal) {
-    this.#states = states
+  constructor(
+    private readonly states: ReadonlyMap<string, ClusterState>,
+    signal: AbortSignal,
+  ) {
     this.#changed = new Map(
       [...states].map(([channel, state]) => [channel, state.recordChanges(signal)]),
     )
@@ -46,7 +47,7 @@ export class StateComparison {
 
   /** The inquiry for the next look. To list values, both nodes must read all their keys. */
   inquiry({ withValues }: { readonly withValues: boolean }): Inquiry {
-    return [...this.#states.keys()].map((channel) => {
+    return [...this.states.keys()].map((channel) => {
       const slots = withValues ? (this.#slots.get(channel)?.open ?? []) : []
       return { channel, slots: slots.slice(0, slotsMax) }
     })
@@ -54,7 +55,7 @@ export class StateComparison {
 
   /** Takes the answer to an inquiry. Returns the keys that differ as they did in the last look. */
   take(inquiry: Inquiry, theirs: Shown): Finding[] {
-    const findings = answerInquiry(this.#states, inquiry).flatMap((ours) => {
+    const findings = answerInquiry(this.states, inquiry).flatMap((ours) => {
       const other = theirs.find(({ channel }) => channel === ours.channel)
       if (other === undefined) return []
 

@@ -26,17 +26,14 @@ interface Run {
 }
 
 export class Departures {
-  readonly #memberlist: Memberlist
-  readonly #detector: FailureDetector
-  readonly #clock: Clock
   /** The runs that an administrator has forgotten on this node, and that are not back. */
   readonly #forgottenHere = new Set<string>()
 
-  constructor(memberlist: Memberlist, detector: FailureDetector, clock: Clock) {
-    this.#memberlist = memberlist
-    this.#detector = detector
-    this.#clock = clock
-  }
+  constructor(
+    private readonly memberlist: Memberlist,
+    private readonly detector: FailureDetector,
+    private readonly clock: Clock,
+  ) {}
 
   /** For the description of this node, where the other nodes read them. */
   get forgets(): string[] {
@@ -45,7 +42,7 @@ export class Departures {
 
   /** The runs that an administrator has forgotten on any live node. */
   forgotten(): Set<string> {
-    return new Set(this.#memberlist.live().flatMap(({ description }) => description?.forgets ?? []))
+    return new Set(this.memberlist.live().flatMap(({ description }) => description?.forgets ?? []))
   }
 
   /**
@@ -53,7 +50,7 @@ export class Departures {
    * for those of which another node runs, or undefined if no such server is known.
    */
   forget(server: string, remembered: readonly Run[]): EntityId[] | undefined {
-    const described = this.#memberlist.all().filter(isDescribed)
+    const described = this.memberlist.all().filter(isDescribed)
     const live = described.filter(isLive).map(({ description }) => description)
     const partners = live.flatMap(({ entity, partner }) => (partner ? { entity, ...partner } : []))
 
@@ -74,15 +71,15 @@ export class Departures {
   }
 
   removeReplacedBy(winners: readonly Member[]): void {
-    for (const member of this.#memberlist.replacedBy(winners)) this.#remove(member)
+    for (const member of this.memberlist.replacedBy(winners)) this.#remove(member)
   }
 
   /** Removes the members that have been gone for long, or that were forgotten on any node. */
   sweep(): void {
-    const now = this.#clock.now()
+    const now = this.clock.now()
     const forgotten = this.forgotten()
 
-    for (const member of this.#memberlist.others()) {
+    for (const member of this.memberlist.others()) {
       if (isLive(member)) {
         this.#forgottenHere.delete(member.peer)
         continue
@@ -90,14 +87,14 @@ export class Departures {
 
       const isForgotten = forgotten.has(member.peer)
       const isDue = now >= listedUntil(member) || (isForgotten && hasEnded(member))
-      if (isForgotten) this.#detector.onLeft(member, 'forgotten')
+      if (isForgotten) this.detector.onLeft(member, 'forgotten')
       if (isDue && !member.isConnected) this.#remove(member)
     }
   }
 
   #remove(member: Member): void {
-    this.#memberlist.remove(member)
-    this.#detector.onRemoved(member)
+    this.memberlist.remove(member)
+    this.detector.onRemoved(member)
   }
 }
 

@@ -16,14 +16,13 @@ const serversMax = 256
 type RosterStore = Pick<NodeStore, 'servers' | 'keepServers' | 'partner' | 'keepPartner'>
 
 export class Roster {
-  readonly #memberlist: Memberlist
-  readonly #store: RosterStore
   #servers: readonly KnownServer[]
   #partner: Partner | undefined
 
-  constructor(memberlist: Memberlist, store: RosterStore) {
-    this.#memberlist = memberlist
-    this.#store = store
+  constructor(
+    private readonly memberlist: Memberlist,
+    private readonly store: RosterStore,
+  ) {
     this.#servers = store.servers
     this.#partner = store.partner
   }
@@ -42,7 +41,7 @@ export class Roster {
 
   /** The servers that have not left and should be back, and that the memberlist lacks. */
   missing(): KnownServer[] {
-    const listed = this.#memberlist.servers().map(({ description }) => description)
+    const listed = this.memberlist.servers().map(({ description }) => description)
     const isExpected = (server: KnownServer): boolean =>
       !hasLeft(server) && server.isTemporary === false
     return this.#servers.filter(
@@ -63,8 +62,8 @@ export class Roster {
   }
 
   #updateServers(forgotten: ReadonlySet<string>): boolean {
-    const { self } = this.#memberlist
-    const others: Member[] = this.#memberlist
+    const { self } = this.memberlist
+    const others: Member[] = this.memberlist
       .others()
       .filter((member) => serverOf(member) !== serverOf(self))
     const live = others
@@ -83,7 +82,7 @@ export class Roster {
     if (JSON.stringify(servers) === JSON.stringify(this.#servers)) return false
 
     this.#servers = servers
-    this.#store.keepServers(servers)
+    this.store.keepServers(servers)
     return true
   }
 
@@ -93,8 +92,8 @@ export class Roster {
       this.#servers.some(
         ({ entity, name }) => entity === description.entity && name === description.name,
       )
-    const { self } = this.#memberlist
-    const dead = this.#memberlist
+    const { self } = this.memberlist
+    const dead = this.memberlist
       .servers()
       .filter((member) => member.status === 'dead' && serverOf(member) !== serverOf(self))
     return dead.filter((member) => !isRecorded(member)).map((member) => this.#recordOf(member))
@@ -105,7 +104,7 @@ export class Roster {
     const wasShared = this.#servers.some(
       (known) => known.entity === entity && known.name === name && known.isNameShared === true,
     )
-    const isShared = this.#memberlist.all().some((other) => {
+    const isShared = this.memberlist.all().some((other) => {
       const isNamesake = other.description?.name === name && other.feed.entity !== entity
       return isNamesake && other.status === 'alive' && status === 'alive'
     })
@@ -124,22 +123,22 @@ export class Roster {
       this.#partner !== undefined &&
       (forgotten.has(this.#partner.peer) || this.#hasOwnEntityId(this.#partner))
     const known = isGone ? undefined : this.#partner
-    const partner = partnerOf(this.#memberlist.self, this.#memberlist.others(), known)
+    const partner = partnerOf(this.memberlist.self, this.memberlist.others(), known)
     if (JSON.stringify(partner) === JSON.stringify(this.#partner)) return
 
     this.#partner = partner
-    this.#store.keepPartner(partner)
+    this.store.keepPartner(partner)
   }
 
   /** A clone whose Asterisk starts late looks like a standby, until it gets its own entity ID. */
   #hasOwnEntityId({ name, peer }: Partner): boolean {
-    const { entity } = this.#memberlist.self.feed
+    const { entity } = this.memberlist.self.feed
     const isNameShared = this.#servers.some(
       (each) => each.peer === peer && each.isNameShared === true,
     )
     const isThatServer = (member: DescribedMember): boolean =>
       member.peer === peer || (member.description.name === name && !isNameShared)
-    return this.#memberlist
+    return this.memberlist
       .live()
       .filter(isDescribed)
       .some((member) => member.feed.entity !== entity && isThatServer(member))

@@ -16,21 +16,16 @@ interface Opened {
 }
 
 export class Connections {
-  readonly #node: Libp2pNode
-  readonly #telemetry: Telemetry
   readonly #opened = new WeakMap<Connection, Opened>()
   readonly #closed = new WeakSet<Connection>()
 
   /** Create it before the node starts. */
   constructor(
-    node: Libp2pNode,
+    private readonly node: Libp2pNode,
     pingProtocol: string,
-    telemetry: Telemetry,
+    private readonly telemetry: Telemetry,
     onAck: (peer: string, roundTripMs: number) => void,
   ) {
-    this.#node = node
-    this.#telemetry = telemetry
-
     node.addEventListener('connection:open', ({ detail: connection }) => {
       const peer = connection.remotePeer.toString()
       const pings = new Pings(connection, pingProtocol, telemetry, (roundTripMs) =>
@@ -48,12 +43,12 @@ export class Connections {
 
   /** The first connection with a peer. */
   to(peer: string): Connection | undefined {
-    return this.#node.getConnections(peerIdFromString(peer))[0]
+    return this.node.getConnections(peerIdFromString(peer))[0]
   }
 
   /** The connection with whichever peer has this address. */
   at(address: string): Connection | undefined {
-    const all = this.#node.getConnections()
+    const all = this.node.getConnections()
     return all.find(({ remoteAddr }) => remoteAddr.toString().startsWith(`${address}/`))
   }
 
@@ -68,7 +63,7 @@ export class Connections {
 
   /** libp2p's `hangUp` would wait for the peer. */
   closeAll(peer: string): void {
-    for (const each of this.#node.getConnections(peerIdFromString(peer))) this.close(each)
+    for (const each of this.node.getConnections(peerIdFromString(peer))) this.close(each)
   }
 
   /**
@@ -76,7 +71,7 @@ export class Connections {
    * that is silent, but heartbeats on the second connection hide that the first one has stalled.
    */
   closeStalled(stalled: Connection): void {
-    const all = this.#node.getConnections(stalled.remotePeer)
+    const all = this.node.getConnections(stalled.remotePeer)
     const isHidden = all.length > 1 && all.includes(stalled)
     if (isHidden) for (const each of all) this.close(each)
   }
@@ -94,7 +89,7 @@ export class Connections {
    * writes to a closed socket loses what it has not read.
    */
   async flush(returnMs: number): Promise<void> {
-    const acks = this.#node.getConnections().map(async (connection) => {
+    const acks = this.node.getConnections().map(async (connection) => {
       const pings = this.#opened.get(connection)?.pings
       if (pings === undefined) return
       const limitMs = limits.flushMs(pings.roundTripMs ?? 0, returnMs)
@@ -109,7 +104,7 @@ export class Connections {
    * handshakes can finish in either order, and TCP closes the unused connection after two minutes.
    */
   #closeUnusable(closed: Connection): void {
-    const others = this.#node.getConnections(closed.remotePeer).filter((each) => each !== closed)
+    const others = this.node.getConnections(closed.remotePeer).filter((each) => each !== closed)
 
     const streams = others.flatMap((other) => other.streams)
     const gossip = streams.filter(({ protocol }) => protocol?.startsWith('/meshsub/'))
@@ -125,12 +120,11 @@ export class Connections {
    */
   #forgetLater(peerId: PeerId): void {
     const forget = (): void => {
-      const isKept =
-        peerId.equals(this.#node.peerId) || this.#node.getConnections(peerId).length > 0
+      const isKept = peerId.equals(this.node.peerId) || this.node.getConnections(peerId).length > 0
       if (isKept) return
 
-      this.#node.peerStore.delete(peerId).catch((error: unknown) => {
-        this.#telemetry.onFailure(`forgetting ${peerId.toString()}`, error)
+      this.node.peerStore.delete(peerId).catch((error: unknown) => {
+        this.telemetry.onFailure(`forgetting ${peerId.toString()}`, error)
       })
     }
     setTimeout(forget, forgetMs).unref()

@@ -26,12 +26,10 @@ export interface ConnectorOptions {
 }
 
 export class Connector {
-  readonly #options: ConnectorOptions
   readonly #ofOtherClusters = new WeakSet<Connection>()
 
   /** Create it before the node starts. */
-  constructor(options: ConnectorOptions) {
-    this.#options = options
+  constructor(private readonly options: ConnectorOptions) {
     options.node.addEventListener('peer:identify', ({ detail }) => {
       this.#checkCluster(detail.connection, detail.protocols)
     })
@@ -52,8 +50,8 @@ export class Connector {
       } catch (error) {
         // All servers can have the same list of peers. libp2p does not connect a node with itself.
         const isSelf = (error as Error).name === 'InvalidPeerIdError'
-        if (isSelf) return this.#options.node.peerId.toString()
-        this.#options.telemetry.onFailure(`the dial of ${address}`, error)
+        if (isSelf) return this.options.node.peerId.toString()
+        this.options.telemetry.onFailure(`the dial of ${address}`, error)
       }
     }
     return undefined
@@ -64,7 +62,7 @@ export class Connector {
     peer: string | undefined,
     responseMs: number,
   ): Promise<Connection> {
-    const { node, connections } = this.#options
+    const { node, connections } = this.options
 
     // Trap: without a peer ID, libp2p makes a whole handshake before it notices that it has this
     // connection already.
@@ -102,7 +100,7 @@ export class Connector {
    * If the messages of an old connection do not arrive, it is dead, or gossipsub does not use it.
    */
   #closeIfUnused(connection: Connection): void {
-    const { connections, openings, topic, handlers } = this.#options
+    const { connections, openings, topic, handlers } = this.options
     const peer = connection.remotePeer.toString()
     const silenceMaxMs = limits.unusedMs(connections.handshakeMsOf(connection))
     if (topic.isNeighbour(peer) || openings.isProgressing(peer, silenceMaxMs)) return
@@ -116,7 +114,7 @@ export class Connector {
    * has read the first bytes, and not before.
    */
   async #explainClose(address: string, responseMs: number, afterMs: number): Promise<void> {
-    const { handlers, signal } = this.#options
+    const { handlers, signal } = this.options
     const holdMs = afterMs + limits.responseMs(0) / 2
     const answer = await probePort(address, responseMs, holdMs, signal)
 
@@ -127,7 +125,7 @@ export class Connector {
 
   /** A node of another cluster can connect, and then sends nothing. */
   #checkCluster(connection: Connection, supported: readonly string[]): void {
-    const { protocols, handlers } = this.#options
+    const { protocols, handlers } = this.options
     const cluster = clusterOf(supported)
     if (cluster === undefined || supported.includes(protocols.sync)) return
 

@@ -12,17 +12,15 @@ const publishMaxBytes = 1_000_000
 
 export class GossipTopic {
   readonly counts = { messagesIn: 0, messagesOut: 0, bytesIn: 0, bytesOut: 0 }
-  readonly #name: string
-  readonly #telemetry: Telemetry
   /** The host of each neighbour. */
   readonly #hosts = new Map<string, string>()
   /** The score of each neighbour that must be in the mesh. */
   readonly #grafted = new Map<string, number>()
 
-  constructor(name: string, telemetry: Telemetry) {
-    this.#name = name
-    this.#telemetry = telemetry
-  }
+  constructor(
+    private readonly name: string,
+    private readonly telemetry: Telemetry,
+  ) {}
 
   /** The service for libp2p. */
   service(): ReturnType<typeof gossipsub> {
@@ -39,7 +37,7 @@ export class GossipTopic {
       allowPublishToZeroTopicPeers: true,
       fallbackToFloodsub: false,
       // Otherwise gossipsub remembers 1,000 topics for each peer that names them.
-      allowedTopics: [this.#name],
+      allowedTopics: [this.name],
       // Trap: this buffer is unlimited by default.
       maxOutboundBufferSize: 4 * publishMaxBytes,
       maxInboundDataLength: 2 * publishMaxBytes,
@@ -75,7 +73,7 @@ export class GossipTopic {
     })
 
     return (components) => {
-      const registrar = new GossipStreams(this.#telemetry).registrar(components.registrar)
+      const registrar = new GossipStreams(this.telemetry).registrar(components.registrar)
       return create(decorate(components, { registrar }))
     }
   }
@@ -108,7 +106,7 @@ export class GossipTopic {
     })
 
     // Only the validator learns which neighbour delivered a message, and decides on forwarding.
-    pubsub.topicValidators.set(this.#name, (neighbour: PeerId, { data }: Message) => {
+    pubsub.topicValidators.set(this.name, (neighbour: PeerId, { data }: Message) => {
       this.counts.messagesIn += 1
       this.counts.bytesIn += data.length
       const isForwarded = handlers.onMessage(data, neighbour.toString())
@@ -133,8 +131,8 @@ export class GossipTopic {
     this.counts.messagesOut += 1
     this.counts.bytesOut += data.length * this.#hosts.size
     // Publishing fails while the node stops.
-    node.services.pubsub.publish(this.#name, data).catch((error: unknown) => {
-      this.#telemetry.onFailure('publishing', error)
+    node.services.pubsub.publish(this.name, data).catch((error: unknown) => {
+      this.telemetry.onFailure('publishing', error)
     })
   }
 

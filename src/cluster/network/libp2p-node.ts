@@ -111,25 +111,23 @@ function protectorOf(privateNetwork: Libp2pNodeOptions['privateNetwork']): Conne
 
 /** The addresses that this node listens on. It is a service, since only those get the manager. */
 class OwnAddresses {
-  readonly #manager: Components['addressManager']
-  readonly #telemetry: Telemetry
   #lastKnown: readonly string[] = []
 
-  constructor(manager: Components['addressManager'], telemetry: Telemetry) {
-    this.#manager = manager
-    this.#telemetry = telemetry
-  }
+  constructor(
+    private readonly manager: Components['addressManager'],
+    private readonly telemetry: Telemetry,
+  ) {}
 
   list(): string[] {
     try {
       // Trap: `getMultiaddrs` leaves public addresses out until another peer has confirmed them.
-      const all = this.#manager.getAddressesWithMetadata()
+      const all = this.manager.getAddressesWithMetadata()
       const listening = all.filter(({ type }) => type === 'transport')
       this.#lastKnown = reachable(listening.map(({ multiaddr }) => multiaddr))
     } catch (error) {
       // Trap: libp2p lists the network interfaces for each call, which fails while no file
       // descriptor is free.
-      this.#telemetry.onFailure('listing the network interfaces', error)
+      this.telemetry.onFailure('listing the network interfaces', error)
     }
     return [...this.#lastKnown]
   }

@@ -50,7 +50,6 @@ export interface AuthorParts {
 }
 
 export class Author {
-  readonly #parts: AuthorParts
   readonly #stamper: Stamper
   readonly #lifetimes: Lifetimes
   /** Lasting keys that have lost their value or got a bound one, until `tidy` looks at them. */
@@ -59,16 +58,15 @@ export class Author {
   readonly #deletions = new Map<string, Key & { readonly since: number }>()
   #isStopped = false
 
-  constructor(parts: AuthorParts) {
+  constructor(private readonly parts: AuthorParts) {
     const { own, settings, incarnation } = parts
-    this.#parts = parts
     this.#stamper = new Stamper(own, settings.name, incarnation)
     this.#lifetimes = new Lifetimes(settings.clock, (key) => this.#onLifetimeOver(key))
   }
 
   /** The value of the own entry, unless it is a deletion or has expired. */
   get(channel: AnyChannel, key: string): unknown {
-    const { own, lasting } = this.#parts
+    const { own, lasting } = this.parts
     const entry = own.get(channel.name, key)
     if (!isLasting(channel, key)) return entry?.value
 
@@ -88,7 +86,7 @@ export class Author {
 
   /** Publishes the entries of the last run again, with their times and stamps. */
   restore(): void {
-    const { settings, store } = this.#parts
+    const { settings, store } = this.parts
     for (const { channel, publish } of settings.channels.values()) {
       // The entries of other channels stay on disk.
       for (const kept of publish ? store.takeEntries(channel.name) : []) {
@@ -113,7 +111,7 @@ export class Author {
     value: unknown,
     options: WriteOptions,
   ): Promise<unknown> | undefined {
-    const { settings, lasting, receipts, store } = this.#parts
+    const { settings, lasting, receipts, store } = this.parts
     this.#assertCapacity(channel, key)
 
     const { kept = true, time = this.#nextTime(channel, key), ttlMs, signal } = options
@@ -141,7 +139,7 @@ export class Author {
    * set.
    */
   async withdraw(channel: AnyChannel, key: string, intent: Intent): Promise<boolean> {
-    const { own, replica, lasting } = this.#parts
+    const { own, replica, lasting } = this.parts
     if (!isLasting(channel, key)) {
       const wasSet = own.hasValue(channel.name, key)
       if (wasSet) await this.#replace(channel, key, undefined)
@@ -162,7 +160,7 @@ export class Author {
   /** Deletes the lasting values that were set with a signal, as its abort would. */
   endBoundValues(): void {
     for (const key of this.#lifetimes.keys()) {
-      if (this.#parts.lasting.concerns(key)) this.#onLifetimeOver(key)
+      if (this.parts.lasting.concerns(key)) this.#onLifetimeOver(key)
     }
   }
 
@@ -175,7 +173,7 @@ export class Author {
    * expired keys out of the own feed. Call it now and then.
    */
   *tidy(): Work {
-    const now = this.#parts.settings.clock.now()
+    const now = this.parts.settings.clock.now()
     const oldDeletions = [...this.#deletions.values()].filter(
       ({ since }) => now >= since + deletionMs,
     )
@@ -184,7 +182,7 @@ export class Author {
 
     for (const key of keys) {
       if (this.#isStopped) return
-      const open = this.#parts.settings.channels.get(key.channel)
+      const open = this.parts.settings.channels.get(key.channel)
       if (open?.publish === true && isLasting(open.channel, key.key)) {
         this.#tidyKey(open.channel, key.key, now)
       }
@@ -193,7 +191,7 @@ export class Author {
   }
 
   #tidyKey(channel: AnyChannel, key: string, now: number): void {
-    const { own, lasting } = this.#parts
+    const { own, lasting } = this.parts
     const where = { channel: channel.name, key }
     const id = idOf(where)
     const since = this.#deletions.get(id)?.since ?? now
@@ -214,7 +212,7 @@ export class Author {
   }
 
   #restorePlain(channel: AnyChannel, { key, entry, end }: KeptEntry): void {
-    const { settings, store } = this.#parts
+    const { settings, store } = this.parts
     let ttlMs: number | undefined
     if (end?.kind === 'with-run') ttlMs = 0
     if (end?.kind === 'expires') {
@@ -230,7 +228,7 @@ export class Author {
   }
 
   #restoreLasting(channel: AnyChannel, { key, entry, end }: KeptEntry): void {
-    const { lasting, store } = this.#parts
+    const { lasting, store } = this.parts
     this.#publish(channel, key, withExpiryTime(entry, end), { isLoose: true })
     if (end === undefined || !lasting.isOwnNewest({ channel: channel.name, key })) return
     if (end.kind === 'with-run') return this.#endValue(channel, key)
@@ -247,7 +245,7 @@ export class Author {
   }
 
   #assertCapacity(channel: AnyChannel, key: string): void {
-    const { own, lasting, entryLimit } = this.#parts
+    const { own, lasting, entryLimit } = this.parts
     if (isLasting(channel, key)) entryLimit.assertLastingCapacity(channel.name, key)
     if (entryLimit.isFarFromFull || own.hasValue(channel.name, key)) return
     entryLimit.assertCapacity(key, {
@@ -257,19 +255,19 @@ export class Author {
 
   /** A hybrid logical clock for each key: now, and later than all its known entries. */
   #nextTime(channel: AnyChannel, key: string): number {
-    const { settings, replica } = this.#parts
+    const { settings, replica } = this.parts
     return Math.max(settings.clock.wallMs(), replica.newestTime(channel.name, key) + 1)
   }
 
   #stamp(channel: AnyChannel, { ttlMs, signal }: Lifetime): Stamp {
-    const { expiryClock } = this.#parts.lasting
+    const { expiryClock } = this.parts.lasting
     const ttl =
       ttlMs === undefined ? undefined : { ms: ttlMs, expiresAt: expiryClock.expiresAtFor(ttlMs) }
     return { ttl, isBound: signal !== undefined, ...this.#stamper.nextDot(channel.name) }
   }
 
   #onLifetimeOver(where: Key): void {
-    const { settings, lasting } = this.#parts
+    const { settings, lasting } = this.parts
     const channel = settings.channels.get(where.channel)?.channel
     if (channel === undefined) return
 
@@ -280,7 +278,7 @@ export class Author {
 
   /** The deletion has the next time after the value, so it defeats no later write. */
   #endValue(channel: AnyChannel, key: string): void {
-    const winner = this.#parts.lasting.winnerOf(channel.name, key)
+    const winner = this.parts.lasting.winnerOf(channel.name, key)
     if (winner?.kind === 'value') {
       this.#delete(channel, key, winner.time + 1)?.catch(reportedElsewhere)
     }
@@ -289,7 +287,7 @@ export class Author {
   #delete(channel: AnyChannel, key: string, time: number): Promise<unknown> | undefined {
     const stamp = { ttl: undefined, isBound: false, ...this.#stamper.deletionDot() }
     this.#deletions.delete(idOf({ channel: channel.name, key }))
-    this.#parts.receipts.onWrite()
+    this.parts.receipts.onWrite()
     return this.#replace(channel, key, { value: null, time, stamp })
   }
 
@@ -299,7 +297,7 @@ export class Author {
     key: string,
     entry: Written | undefined,
   ): Promise<unknown> | undefined {
-    const written = this.#parts.store.keepEntry(channel, key, entry)
+    const written = this.parts.store.keepEntry(channel, key, entry)
     this.#lifetimes.set({ channel: channel.name, key }, {})
     this.#publish(channel, key, entry)
     return written
@@ -311,7 +309,7 @@ export class Author {
     entry: Written | undefined,
     age = { isLoose: false },
   ): void {
-    const { replica, lasting, gossip } = this.#parts
+    const { replica, lasting, gossip } = this.parts
     replica.setOwn(channel.name, key, entry)
     if (isLasting(channel, key)) lasting.mergeOwn({ channel: channel.name, key }, age)
     gossip.commitSoon()

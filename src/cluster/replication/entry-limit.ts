@@ -28,14 +28,12 @@ export interface EntryLimitParts {
 }
 
 export class EntryLimit {
-  readonly entriesMax: number
-  readonly #parts: EntryLimitParts
   #firstRefusedKey: string | undefined
 
-  constructor(parts: EntryLimitParts, entriesMax: number) {
-    this.#parts = parts
-    this.entriesMax = entriesMax
-  }
+  constructor(
+    private readonly parts: EntryLimitParts,
+    readonly entriesMax: number,
+  ) {}
 
   get firstRefusedKey(): string | undefined {
     return this.#firstRefusedKey
@@ -43,12 +41,12 @@ export class EntryLimit {
 
   /** Whether all can add keys, even if dead members return. It is quicker than `fullMembers`. */
   get isFarFromFull(): boolean {
-    return totalOf(this.#parts.memberlist.all()) < fullPart * this.entriesMax
+    return totalOf(this.parts.memberlist.all()) < fullPart * this.entriesMax
   }
 
   /** The live members that cannot add keys. */
   fullMembers(): Member[] {
-    const stored = this.#parts.memberlist.live().filter(({ feed }) => !feed.isIgnored)
+    const stored = this.parts.memberlist.live().filter(({ feed }) => !feed.isIgnored)
     const room = fullPart * this.entriesMax
     if (totalOf(stored) < room) return []
 
@@ -60,7 +58,7 @@ export class EntryLimit {
    * phone book does not keep a new mailbox dark.
    */
   fullChannels(): string[] {
-    const { states, lasting } = this.#parts
+    const { states, lasting } = this.parts
     let keyCount = 0
     for (const { size } of states.values()) keyCount += size
     if (keyCount < this.entriesMax) return []
@@ -77,7 +75,7 @@ export class EntryLimit {
     if (entryCount > this.entriesMax) return true
 
     const isStored = (other: Member): boolean => !other.feed.isIgnored && !hasEnded(other)
-    const preferred = this.#parts.memberlist
+    const preferred = this.parts.memberlist
       .others()
       .filter((other) => other !== member && isStored(other) && other.feed.entryCount <= entryCount)
     return entryCount + totalOf(preferred) > overdraft * this.entriesMax
@@ -88,7 +86,7 @@ export class EntryLimit {
    * set is not new to the cluster.
    */
   assertCapacity(key: string, { isNewToCluster }: { readonly isNewToCluster: boolean }): void {
-    const { self } = this.#parts.memberlist
+    const { self } = this.parts.memberlist
     if (!this.fullMembers().includes(self)) return
     if (!isNewToCluster && self.feed.entryCount < this.entriesMax) return
 
@@ -98,7 +96,7 @@ export class EntryLimit {
   /** Throws `limit-reached` unless this lasting key has a value, or can get one. */
   assertLastingCapacity(channel: string, key: string): void {
     if (!this.fullChannels().includes(channel)) return
-    if (this.#parts.lasting.valueOf(channel, key) === undefined) this.#refuse(key)
+    if (this.parts.lasting.valueOf(channel, key) === undefined) this.#refuse(key)
   }
 
   #refuse(key: string): never {

@@ -43,7 +43,6 @@ export class Gossip {
   wanBytes = 0
   /** Whether some commit was too large to be published with its updates. */
   hasAnnounced = false
-  readonly #parts: GossipParts
   readonly #own: OwnFeed
   readonly #pace = new Pace()
   #phase: Phase = { kind: 'preparing' }
@@ -52,8 +51,7 @@ export class Gossip {
   #isRefuting = false
   #cancelHeartbeat: Cancel = () => {}
 
-  constructor(parts: GossipParts) {
-    this.#parts = parts
+  constructor(private readonly parts: GossipParts) {
     this.#own = parts.memberlist.self.feed
   }
 
@@ -65,7 +63,7 @@ export class Gossip {
   async prepare(): Promise<void> {
     while (this.#own.hasChanges) {
       this.#own.commit()
-      await pause(this.#parts.clock, 0)
+      await pause(this.parts.clock, 0)
     }
   }
 
@@ -85,7 +83,7 @@ export class Gossip {
 
   /** A published message arrived. Returns whether the neighbours of this node need it from here. */
   onMessage(data: Uint8Array, from: string): boolean {
-    const { memberlist, detector, receiver, events } = this.#parts
+    const { memberlist, detector, receiver, events } = this.parts
     const { view, ...message } = GossipMessage.decode(data)
     if (!receiver.receive(message, { from, via: 'gossip' })) return false
     detector.onGossip(message, from)
@@ -115,7 +113,7 @@ export class Gossip {
     if (this.#isCommitDue || !this.isPublishing) return
     this.#isCommitDue = true
 
-    const { clock } = this.#parts
+    const { clock } = this.parts
     const waitMs = this.#pace.waitMs(clock.now())
     if (waitMs <= 0) queueMicrotask(() => this.#commitAfterBurst(0))
     else clock.after(waitMs, () => this.#commitAfterBurst(0))
@@ -123,7 +121,7 @@ export class Gossip {
 
   /** Publishes the waiting changes, or a heartbeat. */
   commit(): void {
-    const { clock } = this.#parts
+    const { clock } = this.parts
     this.#isCommitDue = false
     if (!this.isPublishing) return
 
@@ -145,12 +143,12 @@ export class Gossip {
   #commitAfterBurst(countBefore: number): void {
     const count = this.#own.waitingCount
     const isGrowing = count - countBefore >= burstChanges && count < commitMax.changes
-    if (isGrowing) this.#parts.clock.after(0, () => this.#commitAfterBurst(count))
+    if (isGrowing) this.parts.clock.after(0, () => this.#commitAfterBurst(count))
     else this.commit()
   }
 
   #presence(): Presence {
-    const { memberlist, detector } = this.#parts
+    const { memberlist, detector } = this.parts
     const suspects = detector.suspicions()
     // A suspicion and its refutation must reach every node, also where a connection is dead. All
     // nodes forward the messages of an author without connections.
@@ -167,7 +165,7 @@ export class Gossip {
    * Every message is also a heartbeat. A separate one follows only if nothing else is published.
    */
   #publish(message: Message): void {
-    const { memberlist, detector, network, clock } = this.#parts
+    const { memberlist, detector, network, clock } = this.parts
     const gossip = { view: memberlist.view, ...message }
     const whole = GossipMessage.encode(gossip)
     const isTooLargeForWan = whole.length > messageMaxBytes.far && detector.farMembers().length > 0

@@ -19,13 +19,10 @@ interface Queue {
 }
 
 export class Inbox {
-  readonly #runner: Pick<EventSink<never>, 'run'>
   /** The queue of each member that has work under way. */
   readonly #queues = new Map<Member, Queue>()
 
-  constructor(runner: Pick<EventSink<never>, 'run'>) {
-    this.#runner = runner
-  }
+  constructor(private readonly runner: Pick<EventSink<never>, 'run'>) {}
 
   /** Whether more messages of the member follow the one that is being applied. */
   hasMore(member: Member): boolean {
@@ -43,7 +40,7 @@ export class Inbox {
 
     const queue: Queue = { works: [], waiters: [] }
     this.#queues.set(member, queue)
-    this.#runner.run(this.#workOff(member, work, queue))
+    this.runner.run(this.#workOff(member, work, queue))
     return true
   }
 

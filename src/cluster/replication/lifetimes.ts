@@ -15,15 +15,13 @@ interface Running {
 }
 
 export class Lifetimes {
-  readonly #clock: Clock
-  readonly #onEnd: (key: Key) => void
   readonly #running = new Map<string, Running>()
 
   /** `onEnd` is called from a timer or a signal. */
-  constructor(clock: Clock, onEnd: (key: Key) => void) {
-    this.#clock = clock
-    this.#onEnd = onEnd
-  }
+  constructor(
+    private readonly clock: Clock,
+    private readonly onEnd: (key: Key) => void,
+  ) {}
 
   keys(): Key[] {
     return Array.from(this.#running.values(), ({ key }) => key)
@@ -41,9 +39,9 @@ export class Lifetimes {
     const id = idOf(key)
     const end = (): void => {
       cancel()
-      this.#onEnd(key)
+      this.onEnd(key)
     }
-    const cancelTimer = ttlMs === undefined ? undefined : this.#clock.after(ttlMs, end)
+    const cancelTimer = ttlMs === undefined ? undefined : this.clock.after(ttlMs, end)
     const cancel = (): void => {
       cancelTimer?.()
       signal?.removeEventListener('abort', end)
@@ -51,7 +49,7 @@ export class Lifetimes {
     }
     signal?.addEventListener('abort', end)
 
-    const expiresAt = ttlMs === undefined ? undefined : Math.round(this.#clock.wallMs() + ttlMs)
+    const expiresAt = ttlMs === undefined ? undefined : Math.round(this.clock.wallMs() + ttlMs)
     this.#running.set(id, { key, expiresAt, cancel })
   }
 

@@ -34,11 +34,9 @@ export interface ReceiverParts {
 }
 
 export class Receiver {
-  readonly #parts: ReceiverParts
   readonly #inbox: Inbox
 
-  constructor(parts: ReceiverParts) {
-    this.#parts = parts
+  constructor(private readonly parts: ReceiverParts) {
     this.#inbox = new Inbox(parts.events)
   }
 
@@ -53,7 +51,7 @@ export class Receiver {
 
   /** Returns whether the message is a genuine one of another node. */
   receive(message: Message, delivery: Delivery): boolean {
-    const { memberlist, detector } = this.#parts
+    const { memberlist, detector } = this.parts
     if (!this.#isGenuine(message, delivery.from)) {
       this.#drop('signature', delivery)
       return false
@@ -75,7 +73,7 @@ export class Receiver {
 
   /** Takes a genuine head as evidence of life, unless this node has better evidence. */
   receiveHead(member: OtherMember, head: Head, evidence: Evidence): void {
-    const { detector, network } = this.#parts
+    const { detector, network } = this.parts
     const { feed, health } = member
     const isRelayed = evidence.date !== undefined
 
@@ -97,7 +95,7 @@ export class Receiver {
   }
 
   #isGenuine(message: Message, neighbour: string): boolean {
-    const own = this.#parts.memberlist.self.feed
+    const own = this.parts.memberlist.self.feed
     // Neighbours would take a message that this node forwards in its own name for genuine.
     if (message.peer === own.peer) return false
     // The connection has already proved the key of the neighbour itself.
@@ -108,7 +106,7 @@ export class Receiver {
 
   *#apply(member: OtherMember, message: Message, delivery: Delivery): Work {
     const { from, via } = delivery
-    const { memberlist, replica, entryLimit, events } = this.#parts
+    const { memberlist, replica, entryLimit, events } = this.parts
     // Its successor can have replaced the member while the message waited.
     if (memberlist.find(member.peer) !== member) return
 
@@ -138,7 +136,7 @@ export class Receiver {
   }
 
   #drop(reason: DropReason, { from }: Delivery): void {
-    const { memberlist, telemetry } = this.#parts
+    const { memberlist, telemetry } = this.parts
     telemetry.onDrop(reason, memberlist.labelOf(from))
   }
 }

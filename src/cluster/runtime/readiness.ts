@@ -50,7 +50,6 @@ export interface ReadinessParts {
 }
 
 export class Readiness {
-  readonly #parts: ReadinessParts
   /** When this node was ready to meet others. */
   #startedAt = Number.POSITIVE_INFINITY
   /** When it last asked its neighbours again. */
@@ -59,9 +58,7 @@ export class Readiness {
   #wait: Wait<MemberSource> | undefined = { reason: 'search', sources: [] }
   #cancelLooks: Cancel = () => {}
 
-  constructor(parts: ReadinessParts) {
-    this.#parts = parts
-  }
+  constructor(private readonly parts: ReadinessParts) {}
 
   /** Once true it stays true. */
   get hasJoined(): boolean {
@@ -78,7 +75,7 @@ export class Readiness {
 
   /** Whether this node has the values of its last run, and no newer ones are arriving. */
   get isRestored(): boolean {
-    return this.#parts.store.isRestored && this.#wait?.reason !== 'values'
+    return this.parts.store.isRestored && this.#wait?.reason !== 'values'
   }
 
   /** What this node tells a neighbour. It expects nothing from that one, or both would wait. */
@@ -87,7 +84,7 @@ export class Readiness {
   }
 
   start(): void {
-    const { clock } = this.#parts
+    const { clock } = this.parts
     this.#startedAt = clock.now()
     this.#cancelLooks = every(clock, lookMs, () => this.#look())
   }
@@ -101,7 +98,7 @@ export class Readiness {
    * they who must connect, and nothing shows that they are on their way.
    */
   save(): void {
-    const { memberlist, detector, client, store } = this.#parts
+    const { memberlist, detector, client, store } = this.parts
     if (!this.hasJoined) return
     if (client.firstSyncAt !== undefined) store.keepJoined()
 
@@ -117,7 +114,7 @@ export class Readiness {
   }
 
   #look(): void {
-    const { clock, telemetry } = this.#parts
+    const { clock, telemetry } = this.parts
     const before = this.#wait
     this.#wait = waitOf(this.#facts())
 
@@ -133,7 +130,7 @@ export class Readiness {
   }
 
   #askAgain({ reason, sources }: Wait<MemberSource>): void {
-    const { scheduler, clock } = this.#parts
+    const { scheduler, clock } = this.parts
     if (reason === 'feeds' || clock.now() < this.#askedAt + repeatMs) return
 
     // This node has all feeds by now, so far neighbours need not take turns. But it does not compete
@@ -151,7 +148,7 @@ export class Readiness {
   }
 
   #facts(...ignoredPeers: readonly string[]): JoinFacts<MemberSource> {
-    const { memberlist, replica, client, scheduler, store, clock } = this.#parts
+    const { memberlist, replica, client, scheduler, store, clock } = this.parts
     const now = clock.now()
     const deadline = Math.max(this.#startedAt, client.firstSyncAt ?? 0) + limits.aloneMs
 
@@ -176,7 +173,7 @@ export class Readiness {
   }
 
   #seedProgress(ignoredPeers: readonly string[]): JoinFacts['seeds'] {
-    const { memberlist, seeds } = this.#parts
+    const { memberlist, seeds } = this.parts
     const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
     if (seeds.isInFirstDial([...connected, ...ignoredPeers])) return 'dialling'
     return seeds.isConnecting ? 'retrying' : 'tried'
@@ -184,7 +181,7 @@ export class Readiness {
 
   /** The states of the other members do not arrive, however long this node waits. */
   #reachableMembers(): Member[] {
-    const { memberlist, diagnosis, client } = this.#parts
+    const { memberlist, diagnosis, client } = this.parts
     const stalled = diagnosis.stalled()
     // The feed of a run that has stopped comes with the first sync, or never.
     const isLost = (member: Member): boolean =>

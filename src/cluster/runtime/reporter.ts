@@ -13,49 +13,47 @@ export interface Listeners {
 }
 
 export class Reporter {
-  readonly #node: Inspected
-  readonly #listeners: Listeners
   /** The last reported status of each server. */
   readonly #statuses = new Map<string, MemberStatus>()
   #hasMetCluster = false
 
-  constructor(node: Inspected, listeners: Listeners) {
-    this.#node = node
-    this.#listeners = listeners
-  }
+  constructor(
+    private readonly node: Inspected,
+    private readonly listeners: Listeners,
+  ) {}
 
   reportState(event: StateEvent): void {
-    const { channels, clock } = this.#node.settings
+    const { channels, clock } = this.node.settings
     const { channel, key } = event
     if (channels.get(channel)?.subscribe !== true) return
 
     if (event.type === 'change') {
       const { before, after, by } = event
-      this.#listeners.emit('change', {
+      this.listeners.emit('change', {
         channel,
         key,
         before: copyOf(before),
         after: copyOf(after),
         by,
       })
-    } else if (this.#listeners.has('entry')) {
+    } else if (this.listeners.has('entry')) {
       const { entity, entry } = event
       const time = entry?.time ?? clock.wallMs()
-      this.#listeners.emit('entry', { channel, key, entity, value: copyOf(entry?.value), time })
+      this.listeners.emit('entry', { channel, key, entity, value: copyOf(entry?.value), time })
     }
   }
 
   /** Logs the new status of a run, with its reason in the table of `src/README.md`. */
   reportVerdict(member: Member): void {
     const { status, reason } = member.health.verdict
-    this.#node.telemetry.debug(`status of ${labelOf(member)}: ${status} (${reason})`)
+    this.node.telemetry.debug(`status of ${labelOf(member)}: ${status} (${reason})`)
   }
 
   /**
    * Reports the server of a member if its status has changed. Its runs take over from each other.
    */
   reportMember(member: Member): void {
-    const { memberlist } = this.#node
+    const { memberlist } = this.node
     const server = serverOf(member)
     if (!isDescribed(member) || server === serverOf(memberlist.self)) return
 
@@ -79,10 +77,10 @@ export class Reporter {
 
   /** Warns if the data directory brings lasting values from a cluster with another name. */
   reportMove(earlierCluster: string | undefined): void {
-    const { cluster, dataDirectory, log } = this.#node.settings
+    const { cluster, dataDirectory, log } = this.node.settings
     if (earlierCluster === undefined || earlierCluster === cluster) return
 
-    const channels = channelsOf(this.#node)
+    const channels = channelsOf(this.node)
     const values = channels.reduce((sum, { lastingValues = 0 }) => sum + lastingValues, 0)
     const deletions = channels.reduce((sum, channel) => sum + (channel.deletions ?? 0), 0)
     if (values + deletions === 0) return
@@ -96,7 +94,7 @@ export class Reporter {
 
   /** Warns of lasting writes that a stop could not hand over. */
   reportStranded(count: number): void {
-    const { settings, store } = this.#node
+    const { settings, store } = this.node
     if (count === 0) return
 
     const writes = count === 1 ? '1 write' : `${count} writes`
@@ -107,7 +105,7 @@ export class Reporter {
 
   /** Call it once for each heartbeat. */
   tick(): void {
-    const listed = new Set(this.#node.memberlist.all().map(serverOf))
+    const listed = new Set(this.node.memberlist.all().map(serverOf))
     for (const server of this.#statuses.keys()) {
       if (!listed.has(server)) this.#statuses.delete(server)
     }
@@ -120,14 +118,14 @@ export class Reporter {
 
     const change = to === 'left' ? `${name} has left the cluster` : `${name} is ${to}`
     const line = reason === undefined ? change : `${change}: ${reason}`
-    this.#node.settings.log[to === 'suspect' ? 'debug' : 'info'](line, { entity })
+    this.node.settings.log[to === 'suspect' ? 'debug' : 'info'](line, { entity })
     if (to === 'alive') this.#reportFirstMeeting()
-    this.#listeners.emit('member', event)
+    this.listeners.emit('member', event)
   }
 
   #reportFirstMeeting(): void {
-    const { name, cluster, log } = this.#node.settings
-    const { entity } = this.#node.memberlist.self.feed
+    const { name, cluster, log } = this.node.settings
+    const { entity } = this.node.memberlist.self.feed
     if (!this.#hasMetCluster) log.info(`${name} joined the cluster ${cluster} as ${entity}`)
     this.#hasMetCluster = true
   }

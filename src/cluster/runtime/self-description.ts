@@ -41,18 +41,15 @@ export interface SelfDescriptionParts {
 }
 
 export class SelfDescription {
-  readonly #parts: SelfDescriptionParts
   /** The last facts that the application gave. */
   #facts: Facts = {}
   #isFactsFailing = false
 
-  constructor(parts: SelfDescriptionParts) {
-    this.#parts = parts
-  }
+  constructor(private readonly parts: SelfDescriptionParts) {}
 
   /** Publishes the description if it has changed. */
   publish(run: Run): void {
-    const { memberlist, replica, gossip } = this.#parts
+    const { memberlist, replica, gossip } = this.parts
     const { channel, key } = descriptionKey
     this.#askForFacts()
     const description = this.#describe(run)
@@ -66,7 +63,7 @@ export class SelfDescription {
 
   /** A timer calls this, so an uncaught error of the application would end the process. */
   #askForFacts(): void {
-    const { role, settings } = this.#parts
+    const { role, settings } = this.parts
     try {
       this.#facts = factsOf(role.facts())
       this.#isFactsFailing = false
@@ -78,7 +75,7 @@ export class SelfDescription {
   }
 
   #describe({ entity, incarnation }: Run): Description {
-    const { settings, role, memberlist, departures, roster, network } = this.#parts
+    const { settings, role, memberlist, departures, roster, network } = this.parts
     const { name, entityId, storage, dataDirectory, heartbeatMs } = settings
     const { partner } = roster
     const { forgets } = departures

@@ -53,7 +53,6 @@ interface LevelOptions {
 
 class LevelStorage implements Storage {
   loss: string | undefined
-  readonly #directory: string
   readonly #claim: Claim
   readonly #log: Log
   /** Undefined while the disk is full, and after a failed write, when LevelDB accepts no more. */
@@ -69,8 +68,10 @@ class LevelStorage implements Storage {
   /** The batch that will take the pending values. Undefined once it has begun. */
   #nextBatch: Promise<void> | undefined
 
-  constructor(directory: string, { claim, log, isLabelled }: LevelOptions) {
-    this.#directory = directory
+  constructor(
+    private readonly directory: string,
+    { claim, log, isLabelled }: LevelOptions,
+  ) {
     this.#claim = claim
     this.#log = log
     this.#isLabelled = isLabelled
@@ -87,7 +88,7 @@ class LevelStorage implements Storage {
   }
 
   async read(): Promise<ReadonlyMap<string, unknown>> {
-    const directory = this.#directory
+    const directory = this.directory
     const reading = this.#level === undefined ? readCopy(directory) : readContent(this.#level)
     const content = await reading.catch((error: unknown) => {
       throw unusable(directory, error)
@@ -132,7 +133,7 @@ class LevelStorage implements Storage {
     } catch (error) {
       this.#pending = new Map([...pending, ...this.#pending])
       await this.#release()
-      throw notKept(this.#directory, error)
+      throw notKept(this.directory, error)
     }
   }
 
@@ -162,7 +163,7 @@ class LevelStorage implements Storage {
 
   async #opened(): Promise<Level> {
     if (this.#level !== undefined) return this.#level
-    const directory = this.#directory
+    const directory = this.directory
     const level = await openLevel<string>(directory, 'utf8')
     this.#level = level
 
@@ -181,7 +182,7 @@ class LevelStorage implements Storage {
 
   async #release(): Promise<void> {
     await this.#level?.close().catch((error: Error) => {
-      this.#log.debug(`closing ${this.#directory} failed: ${error.message}`)
+      this.#log.debug(`closing ${this.directory} failed: ${error.message}`)
     })
     this.#level = undefined
   }

@@ -16,15 +16,16 @@ import type { EventType, History as HistoryView, StreamedEvent } from '../schema
 const keptEvents = 200_000
 
 export class History {
-  readonly clock: Clock
   readonly #events = new EventRing(keptEvents)
   readonly #names = new Map<string, string>()
   readonly #waiting = new Set<() => void>()
   readonly #closing = new AbortController()
   readonly #startedMs: number
 
-  constructor(node: Node, clock: Clock) {
-    this.clock = clock
+  constructor(
+    node: Node,
+    readonly clock: Clock,
+  ) {
     this.#startedMs = clock.wallMs()
     for (const { entity, name } of node.members()) this.#names.set(entity, name)
     const { signal } = this.#closing

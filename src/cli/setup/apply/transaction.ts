@@ -29,29 +29,29 @@ const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 type Problems = readonly string[]
 
 export class Transaction {
-  readonly #plan: Plan
-  readonly #client: ControlClient
   readonly #service: NodeService
   readonly #interrupt = new AbortController()
 
-  constructor(plan: Plan, client: ControlClient, stdout: Output) {
-    this.#plan = plan
-    this.#client = client
+  constructor(
+    private readonly plan: Plan,
+    private readonly client: ControlClient,
+    stdout: Output,
+  ) {
     this.#service = new NodeService(stdout)
   }
 
   /** Applies the plan of `planSetup`. */
   async connect(): Promise<Problems> {
-    const { pbx, settings, modules, findings } = this.#plan
+    const { pbx, settings, modules, findings } = this.plan
     const log = await LogTail.open(pbx)
 
     return this.#commitOrRollBack(async () => {
       await this.#releaseOldPort()
       await this.#applyToAsterisk()
 
-      const missing = await verifyLoaded(this.#plan)
+      const missing = await verifyLoaded(this.plan)
       const problems = missing.length > 0 ? missing : await this.#restartNode()
-      const wrongSections = verifyEndpointSections(this.#plan, log)
+      const wrongSections = verifyEndpointSections(this.plan, log)
       if (wrongSections.length > 0) return wrongSections
       if (problems.length === 0) return []
 
@@ -66,7 +66,7 @@ export class Transaction {
       // A stopping node withdraws the states of other servers, so Asterisk must still accept it.
       await this.#service.control('stop')
       const hasStopped = await pollUntil(
-        async () => !(await isNodeRunning(this.#client)),
+        async () => !(await isNodeRunning(this.client)),
         this.#timeouts.timeoutMs,
         this.#interrupt.signal,
       )
@@ -84,29 +84,29 @@ export class Transaction {
 
   /** The node can hold a port that a transport of Asterisk needs. */
   async #releaseOldPort(): Promise<void> {
-    const bound = await readBoundAddress(this.#client)
-    const planned = addressText(this.#plan.settings.sipListen)
+    const bound = await readBoundAddress(this.client)
+    const planned = addressText(this.plan.settings.sipListen)
     if (bound !== undefined && bound !== planned) await this.#service.control('stop')
   }
 
   async #applyToAsterisk(): Promise<void> {
-    const { draft, modules } = this.#plan
+    const { draft, modules } = this.plan
     draft.apply()
     for (const module of modules) await runConsole(`module load ${module}`)
-    await reloadAsterisk(this.#plan)
+    await reloadAsterisk(this.plan)
   }
 
   async #restartNode(): Promise<Problems> {
     const { signal } = this.#interrupt
     signal.throwIfAborted()
     await this.#service.control('restart')
-    return verifyRoundTrip(this.#client, this.#plan.settings, this.#timeouts, signal)
+    return verifyRoundTrip(this.client, this.plan.settings, this.#timeouts, signal)
   }
 
   /** Rolls back if the steps return problems or throw, and on Ctrl-C. */
   async #commitOrRollBack(steps: () => Promise<Problems>): Promise<Problems> {
-    const { draft } = this.#plan
-    const wasNodeRunning = await isNodeRunning(this.#client)
+    const { draft } = this.plan
+    const wasNodeRunning = await isNodeRunning(this.client)
     const interrupt = (): void => this.#interrupt.abort()
     const restore = (): void => draft.restore()
     for (const signal of signals) process.on(signal, interrupt)
@@ -135,14 +135,14 @@ export class Transaction {
 
     if (hasSystemd) await this.#service.control('stop').catch(record)
     this.#restoreFiles()
-    await reloadAsterisk(this.#plan).catch(record)
+    await reloadAsterisk(this.plan).catch(record)
     if (hasSystemd && wasNodeRunning) await this.#service.control('start').catch(record)
     return failures
   }
 
   #restoreFiles(): void {
     try {
-      this.#plan.draft.restore()
+      this.plan.draft.restore()
     } catch (cause) {
       const remedy = 'Remove the cause, and run the setup again, or with --undo'
       throw new CommandError(

@@ -12,12 +12,10 @@ const quotesMax = 3
 const pathMaxBytes = 35
 
 export class LogTail {
-  /** Where the tail of each file begins. */
-  readonly #offsets: ReadonlyMap<string, number>
-
-  private constructor(offsets: ReadonlyMap<string, number>) {
-    this.#offsets = offsets
-  }
+  private constructor(
+    /** Where the tail of each file begins. */
+    private readonly offsets: ReadonlyMap<string, number>,
+  ) {}
 
   /** Begins `backBytes` before the current end of each log. */
   static async open(pbx: Pbx, backBytes = 0): Promise<LogTail> {
@@ -27,7 +25,7 @@ export class LogTail {
 
   /** The last notices, warnings and errors that contain one of these strings. */
   quote(strings: readonly string[]): string[] {
-    const quotes = [...this.#offsets]
+    const quotes = [...this.offsets]
       .flatMap(([file, offset]) => readFrom(file, offset).split('\n'))
       .flatMap((line) => /\b(?:NOTICE|WARNING|ERROR)\[\S* (.*)/.exec(line)?.[1] ?? [])
       .filter((message) => strings.some((string) => message.includes(string)))

@@ -52,14 +52,12 @@ interface Noted {
 }
 
 export class Diagnosis {
-  readonly #options: DiagnosisOptions
   /** By kind and host. */
   readonly #noted = new Map<string, Noted>()
   /** When another member was live last. */
   #metAt: number
 
-  constructor(options: DiagnosisOptions) {
-    this.#options = options
+  constructor(private readonly options: DiagnosisOptions) {
     this.#metAt = options.clock.now() + options.farTimeoutMs
   }
 
@@ -71,12 +69,12 @@ export class Diagnosis {
     // Only some packets of a server tell the name of its cluster.
     const isLessExact = failure.kind === 'cluster-name' && failure.cluster === undefined
     const kept = isLessExact ? (known ?? failure) : failure
-    this.#noted.set(id, { failure: kept, at: this.#options.clock.now() })
+    this.#noted.set(id, { failure: kept, at: this.options.clock.now() })
   }
 
   /** Call it once for each heartbeat. */
   tick(): void {
-    const { memberlist, clock } = this.#options
+    const { memberlist, clock } = this.options
     const now = clock.now()
     if (memberlist.live().length > 1) this.#metAt = now
     if (now < this.#metAt + aloneMs) return
@@ -86,8 +84,8 @@ export class Diagnosis {
 
   /** The members whose connections open, and close again before a sync is complete. */
   stalled(): Member[] {
-    const now = this.#options.clock.now()
-    return this.#options.memberlist.others().filter(({ contact, isConnected }) => {
+    const now = this.options.clock.now()
+    return this.options.memberlist.others().filter(({ contact, isConnected }) => {
       const failedCount = contact.connectionsWithoutSync - (isConnected ? 1 : 0)
       const isRecent = isConnected || now < contact.disconnectedAt + forgetMs
       return failedCount >= failedSyncsMax && isRecent
@@ -95,7 +93,7 @@ export class Diagnosis {
   }
 
   isolation(): Isolation {
-    const { memberlist, dialler, network, clock, isSearching } = this.#options
+    const { memberlist, dialler, network, clock, isSearching } = this.options
     const now = clock.now()
     if (memberlist.live().length > 1 || now < this.#metAt + aloneMs) return { kind: 'none' }
 
@@ -112,7 +110,7 @@ export class Diagnosis {
   }
 
   #causes(own: readonly string[], now: number): Cause[] {
-    const { memberlist, dialler } = this.#options
+    const { memberlist, dialler } = this.options
     const failures = this.#failures(now)
     const isExplained = (address: string): boolean =>
       failures.some(({ host }) => host === hostOf(address))
@@ -136,7 +134,7 @@ export class Diagnosis {
    * can have been set up again, with another key.
    */
   #failures(now: number): ConnectFailure[] {
-    const others = this.#options.memberlist.others()
+    const others = this.options.memberlist.others()
     const hosts = others.flatMap(({ description }) => description?.addresses ?? []).map(hostOf)
 
     return [...this.#noted.values()]

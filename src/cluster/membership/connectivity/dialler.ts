@@ -41,24 +41,16 @@ type DiallerNetwork = Pick<Network, 'dial' | 'isArriving' | 'lookUp' | 'isRefuse
 
 export class Dialler {
   readonly seeds: Seeds
-  readonly #memberlist: Memberlist
-  readonly #network: DiallerNetwork
-  readonly #clock: Clock
-  readonly #events: EventSink<MembershipEvent>
   readonly #dials: Dials
   readonly #timer: Timer
 
   constructor(
-    memberlist: Memberlist,
-    network: DiallerNetwork,
-    clock: Clock,
-    events: EventSink<MembershipEvent>,
+    private readonly memberlist: Memberlist,
+    private readonly network: DiallerNetwork,
+    private readonly clock: Clock,
+    private readonly events: EventSink<MembershipEvent>,
     telemetry: Telemetry,
   ) {
-    this.#memberlist = memberlist
-    this.#network = network
-    this.#clock = clock
-    this.#events = events
     this.#dials = new Dials(network, clock, telemetry)
     this.seeds = new Seeds(network, this.#dials, clock, telemetry)
     this.#timer = new Timer(clock, () => this.#tick())
@@ -75,8 +67,8 @@ export class Dialler {
 
   /** The members that discovery has been finding for some time, and that accept no connection. */
   unreachable(): Member[] {
-    const now = this.#clock.now()
-    return this.#memberlist.others().filter((member) => {
+    const now = this.clock.now()
+    return this.memberlist.others().filter((member) => {
       const { status, contact } = member
       const isSilent = status === 'unheard' || status === 'dead'
       const hasFailed = contact.attempts.failures > 0 && contact.lostAt < now - unreachableMs
@@ -88,7 +80,7 @@ export class Dialler {
 
   /** Call it when a member can have new addresses. */
   wake(): void {
-    this.#timer.wakeBy(this.#clock.now() + tickMs)
+    this.#timer.wakeBy(this.clock.now() + tickMs)
   }
 
   setSeeds(configured: readonly string[], remembered: readonly string[]): void {
@@ -97,7 +89,7 @@ export class Dialler {
   }
 
   onDiscover(member: Member, addresses: readonly string[]): void {
-    const now = this.#clock.now()
+    const now = this.clock.now()
     const { sightings } = member.contact
     const firstAt = sightings !== undefined && isInSight(member, now) ? sightings.firstAt : now
     member.contact.noteSightings({ firstAt, lastAt: now })
@@ -113,7 +105,7 @@ export class Dialler {
   /** A connection has closed before it carried a message. */
   onUnused({ contact }: Member): void {
     contact.connectionsWithoutSync += 1
-    contact.noteClose(this.#clock.now())
+    contact.noteClose(this.clock.now())
   }
 
   onSynced({ contact }: Member): void {
@@ -123,7 +115,7 @@ export class Dialler {
   /** `host` is the address from which the member was connected. */
   onDisconnect(member: Member, host: string): void {
     member.contact.host = host
-    member.contact.noteClose(this.#clock.now())
+    member.contact.noteClose(this.clock.now())
 
     void this.#probePort(member, host)
     this.wake()
@@ -134,22 +126,22 @@ export class Dialler {
     const address = addresses.find((each) => each.startsWith(`${host}/`))
     if (address === undefined) return
 
-    if (await this.#network.isRefused(address)) this.#events.emit({ type: 'port-refused', peer })
+    if (await this.network.isRefused(address)) this.events.emit({ type: 'port-refused', peer })
   }
 
   #addAddresses({ contact }: Member, addresses: readonly string[]): void {
-    const own = this.#memberlist.self.description?.addresses ?? []
+    const own = this.memberlist.self.description?.addresses ?? []
     const all = [...new Set([...addresses, ...contact.addresses])]
     contact.addresses = elsewhereFirst(all, own).slice(0, addressesMax)
-    contact.foundAt = this.#clock.now()
+    contact.foundAt = this.clock.now()
   }
 
   // Attempts
 
   #tick(): void {
-    const now = this.#clock.now()
-    const unconnected = this.#memberlist.others().filter(({ isConnected }) => !isConnected)
-    const isAlone = unconnected.length === this.#memberlist.others().length
+    const now = this.clock.now()
+    const unconnected = this.memberlist.others().filter(({ isConnected }) => !isConnected)
+    const isAlone = unconnected.length === this.memberlist.others().length
 
     for (const lookUp of this.seeds.lookUpDue(now, isAlone)) void lookUp.then(() => this.wake())
 
@@ -180,7 +172,7 @@ export class Dialler {
 
     const wasConnected = health.link !== undefined
     const restedAt = contact.disconnectedAt + (wasConnected ? pauseMs.min / 2 : 0)
-    const isSecond = this.#memberlist.self.peer > peer
+    const isSecond = this.memberlist.self.peer > peer
     return Math.max(contact.lostAt, restedAt) + (isSecond ? secondDialMs : 0)
   }
 
@@ -219,9 +211,9 @@ export class Dialler {
   }
 
   async #dialSeed(seed: Seed, now: number): Promise<void> {
-    const { self } = this.#memberlist
+    const { self } = this.memberlist
     const { address, kind } = seed
-    const owners = this.#memberlist
+    const owners = this.memberlist
       .all()
       .filter(
         ({ peer, description }) => peer === seed.peer || description?.addresses.includes(address),
@@ -256,12 +248,12 @@ export class Dialler {
       return
     }
     this.#noteAnswer(seed, peer, now)
-    if (peer !== self.peer) this.#addAddresses(this.#memberlist.getOrAdd(peer), [address])
+    if (peer !== self.peer) this.#addAddresses(this.memberlist.getOrAdd(peer), [address])
   }
 
   #noteAnswer(seed: Seed, peer: string, dialledAt: number): void {
     // A dial covers the first third of the round trips until the first sync.
-    if (peer !== seed.peer) seed.opensUntil = dialledAt + 3 * (this.#clock.now() - dialledAt)
+    if (peer !== seed.peer) seed.opensUntil = dialledAt + 3 * (this.clock.now() - dialledAt)
     seed.peer = peer
     seed.failures = 0
   }
@@ -271,10 +263,10 @@ export class Dialler {
    * the same answer.
    */
   #isInMesh({ digest }: Member): boolean {
-    const count = this.#memberlist.live().length
+    const count = this.memberlist.live().length
     if (count <= mesh.fullMax) return true
 
-    const lot = (Math.imul(this.#memberlist.self.digest | 1, digest | 1) >>> 0) / 2 ** 32
+    const lot = (Math.imul(this.memberlist.self.digest | 1, digest | 1) >>> 0) / 2 ** 32
     return lot < mesh.connections / count
   }
 }

@@ -25,17 +25,14 @@ export interface Dial {
 }
 
 export class Dials {
-  readonly #network: Pick<Network, 'dial' | 'isArriving'>
-  readonly #clock: Clock
-  readonly #telemetry: Telemetry
   /** When each dial began. */
   readonly #underWay = new Map<Dial, number>()
 
-  constructor(network: Pick<Network, 'dial' | 'isArriving'>, clock: Clock, telemetry: Telemetry) {
-    this.#network = network
-    this.#clock = clock
-    this.#telemetry = telemetry
-  }
+  constructor(
+    private readonly network: Pick<Network, 'dial' | 'isArriving'>,
+    private readonly clock: Clock,
+    private readonly telemetry: Telemetry,
+  ) {}
 
   hasRoomFor(kind: Dial['kind']): boolean {
     return [...this.#underWay.keys()].filter((dial) => dial.kind === kind).length < dialsMax
@@ -52,7 +49,7 @@ export class Dials {
 
   /** Whether the other side has dialled first. */
   isArriving({ addresses }: Dial): boolean {
-    return addresses.some((address) => this.#network.isArriving?.(address))
+    return addresses.some((address) => this.network.isArriving?.(address))
   }
 
   /**
@@ -61,16 +58,16 @@ export class Dials {
   isInHandshake(seedAddress: string): boolean {
     return [...this.#underWay].some(([{ addresses, peer, responseMs }, beganAt]) => {
       if (peer !== undefined || !addresses.includes(seedAddress)) return false
-      return this.#clock.now() > beganAt + responseMs + pauseMs.min
+      return this.clock.now() > beganAt + responseMs + pauseMs.min
     })
   }
 
   /** Resolves with the peer that is connected then. */
   async run(dial: Dial, now: number): Promise<string | undefined> {
     this.#underWay.set(dial, now)
-    const connected = await this.#network.dial(dial.addresses, dial.peer, dial.responseMs)
+    const connected = await this.network.dial(dial.addresses, dial.peer, dial.responseMs)
     this.#underWay.delete(dial)
-    this.#telemetry.onDial(connected === undefined ? 'failed' : 'connected')
+    this.telemetry.onDial(connected === undefined ? 'failed' : 'connected')
     return connected
   }
 }

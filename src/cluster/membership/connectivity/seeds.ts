@@ -42,21 +42,17 @@ interface Name {
 }
 
 export class Seeds {
-  readonly #network: Pick<Network, 'lookUp'>
-  readonly #dials: Dials
-  readonly #clock: Clock
-  readonly #telemetry: Telemetry
   #configured: readonly string[] = []
   #remembered: readonly string[] = []
   #names = new Map<string, Name>()
   #all: readonly Seed[] = []
 
-  constructor(network: Pick<Network, 'lookUp'>, dials: Dials, clock: Clock, telemetry: Telemetry) {
-    this.#network = network
-    this.#dials = dials
-    this.#clock = clock
-    this.#telemetry = telemetry
-  }
+  constructor(
+    private readonly network: Pick<Network, 'lookUp'>,
+    private readonly dials: Dials,
+    private readonly clock: Clock,
+    private readonly telemetry: Telemetry,
+  ) {}
 
   get all(): readonly Seed[] {
     return this.#all
@@ -74,7 +70,7 @@ export class Seeds {
   /** Whether a configured server can still turn out to be there, behind a slow link or slow DNS. */
   get isConnecting(): boolean {
     const isOpening = (seed: Seed): boolean =>
-      seed.peer === undefined ? !this.#isUnanswered(seed) : this.#clock.now() < seed.opensUntil
+      seed.peer === undefined ? !this.#isUnanswered(seed) : this.clock.now() < seed.opensUntil
     return this.#unresolved().length > 0 || this.#hasConfigured(isOpening)
   }
 
@@ -86,9 +82,9 @@ export class Seeds {
   isInFirstDial(neighbours: readonly string[]): boolean {
     const isOpening = ({ peer, failures, addedAt, opensUntil }: Seed): boolean =>
       peer === undefined
-        ? failures === 0 && this.#clock.now() < addedAt + handshakeMs
-        : !neighbours.includes(peer) && this.#clock.now() < opensUntil
-    const isNew = ({ givenAt }: Name): boolean => this.#clock.now() < givenAt + answerMs
+        ? failures === 0 && this.clock.now() < addedAt + handshakeMs
+        : !neighbours.includes(peer) && this.clock.now() < opensUntil
+    const isNew = ({ givenAt }: Name): boolean => this.clock.now() < givenAt + answerMs
     return this.#unresolved().some(isNew) || this.#hasConfigured(isOpening)
   }
 
@@ -96,9 +92,9 @@ export class Seeds {
     this.#configured = configured
     this.#remembered = remembered
 
-    const hostNames = this.#network.lookUp === undefined ? [] : configured.filter(isName)
+    const hostNames = this.network.lookUp === undefined ? [] : configured.filter(isName)
     const newName = (): Name => ({
-      givenAt: this.#clock.now(),
+      givenAt: this.clock.now(),
       addresses: undefined,
       lookedUpAt: Number.NEGATIVE_INFINITY,
     })
@@ -124,13 +120,13 @@ export class Seeds {
   async #lookUp(given: string, name: Name): Promise<void> {
     name.lookedUpAt = Number.POSITIVE_INFINITY
     try {
-      name.addresses = await this.#network.lookUp?.(given)
+      name.addresses = await this.network.lookUp?.(given)
     } catch (error) {
       // The old addresses stay when the name server fails.
-      this.#telemetry.onFailure(`the DNS lookup of ${given}`, error)
+      this.telemetry.onFailure(`the DNS lookup of ${given}`, error)
       name.addresses ??= []
     }
-    name.lookedUpAt = this.#clock.now()
+    name.lookedUpAt = this.clock.now()
     this.#rebuild()
   }
 
@@ -140,7 +136,7 @@ export class Seeds {
     const before = new Map(this.#all.map((seed) => [seed.address, seed]))
 
     this.#all = [...new Set([...configured, ...this.#remembered])].map((address) => {
-      const seed = before.get(address) ?? newSeed(address, this.#clock.now())
+      const seed = before.get(address) ?? newSeed(address, this.clock.now())
       seed.kind = configured.has(address) ? 'configured' : 'remembered'
       return seed
     })
@@ -168,7 +164,7 @@ export class Seeds {
 
   /** Whether the address has had time for the slowest link. */
   #isUnanswered({ address, failures }: Seed): boolean {
-    return failures >= attemptsPerLong.unknown && !this.#dials.isInHandshake(address)
+    return failures >= attemptsPerLong.unknown && !this.dials.isInHandshake(address)
   }
 }
 

@@ -36,10 +36,6 @@ export interface Evidence {
 
 export class FailureDetector implements Surroundings {
   readonly heartbeatMs: number
-  readonly #memberlist: Memberlist
-  readonly #network: Pick<Network, 'greet'>
-  readonly #clock: Clock
-  readonly #events: EventSink<MembershipEvent>
   readonly #uptime: Uptime
   /** When the ring is pinged next. */
   #roundAt = 0
@@ -49,16 +45,12 @@ export class FailureDetector implements Surroundings {
   #slowestMs = 0
 
   constructor(
-    memberlist: Memberlist,
-    network: Pick<Network, 'greet'>,
-    clock: Clock,
-    events: EventSink<MembershipEvent>,
+    private readonly memberlist: Memberlist,
+    private readonly network: Pick<Network, 'greet'>,
+    private readonly clock: Clock,
+    private readonly events: EventSink<MembershipEvent>,
   ) {
     this.heartbeatMs = memberlist.minHeartbeatMs
-    this.#memberlist = memberlist
-    this.#network = network
-    this.#clock = clock
-    this.#events = events
     this.#uptime = new Uptime(clock, () => this.#tick())
   }
 
@@ -73,20 +65,20 @@ export class FailureDetector implements Surroundings {
   // Reads
 
   others(): Health[] {
-    return this.#memberlist.others().map(({ health }) => health)
+    return this.memberlist.others().map(({ health }) => health)
   }
 
   distanceOf(health: Health): Distance {
-    const { self } = this.#memberlist
+    const { self } = this.memberlist
     if (health === self.health) return near
 
-    const isOfSite = isSameSite(self, this.#memberlist.find(health.peer))
+    const isOfSite = isSameSite(self, this.memberlist.find(health.peer))
     return distanceOf(health, { isOfSite, slowestMs: this.#slowestMs })
   }
 
   /** The live members across WAN links, also those behind a relay. */
   farMembers(): Member[] {
-    return this.#memberlist.live().filter(({ health }) => this.distanceOf(health).kind === 'far')
+    return this.memberlist.live().filter(({ health }) => this.distanceOf(health).kind === 'far')
   }
 
   timeoutsOf(health: Health): Timeouts {
@@ -95,12 +87,12 @@ export class FailureDetector implements Surroundings {
 
   /** The members that this node misses on its own connections. */
   suspicions(): Head['suspects'] {
-    const suspects = this.#memberlist.others().filter((member) => this.isAccusedHere(member))
+    const suspects = this.memberlist.others().filter((member) => this.isAccusedHere(member))
     return suspects.map(({ peer, health }) => ({ peer, heartbeat: health.heartbeat }))
   }
 
   isAccusedHere({ status, health }: Member): boolean {
-    return status === 'suspect' && health.probe?.accusers.has(this.#memberlist.self.peer) === true
+    return status === 'suspect' && health.probe?.accusers.has(this.memberlist.self.peer) === true
   }
 
   /** Whether the next heartbeat of a member without a connection should have arrived. */
@@ -154,13 +146,13 @@ export class FailureDetector implements Surroundings {
 
   /** A neighbour delivered a published message, with the suspicions of its author. */
   onGossip({ peer: author, heartbeat, suspects }: Head, from: string): void {
-    const accuser = this.#memberlist.find(author)?.health
+    const accuser = this.memberlist.find(author)?.health
     if (accuser === undefined) return
     accuser.publishedHeartbeat = Math.max(accuser.publishedHeartbeat, heartbeat)
     if (accuser.link !== undefined) accuser.link.gossipAt = this.#uptime.advance()
 
     for (const suspicion of suspects) {
-      const member = this.#memberlist.find(suspicion.peer)
+      const member = this.memberlist.find(suspicion.peer)
       if (member === undefined || !isLive(member)) continue
       const { health } = member
 
@@ -203,7 +195,7 @@ export class FailureDetector implements Surroundings {
     // stream.
     const isStreamLost = now - roundTripMs > gossipDueAt(health, link, this.timeoutsOf(health))
     if (isLive(health) && isStreamLost) {
-      this.#events.emit({ type: 'connection-dead', peer: member.peer, cause: 'no gossip' })
+      this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'no gossip' })
     }
   }
 
@@ -240,7 +232,7 @@ export class FailureDetector implements Surroundings {
     health.link = link
     health.path = { kind: 'connected', link }
 
-    link.onOpen(this.#network.greet === undefined ? 0 : handshakeMs, this.#uptime.advance())
+    link.onOpen(this.network.greet === undefined ? 0 : handshakeMs, this.#uptime.advance())
     this.onData(member)
     this.#uptime.wakeBy(0)
   }
@@ -255,7 +247,7 @@ export class FailureDetector implements Surroundings {
     const { recoveredAt } = this.#uptime
     if (now < recoveredAt) health.probe = undefined
 
-    const accuser = this.#memberlist.self.peer
+    const accuser = this.memberlist.self.peer
     this.#accuse(member, { accuser, now, suspectAt: Math.max(now, recoveredAt) })
   }
 
@@ -288,7 +280,7 @@ export class FailureDetector implements Surroundings {
   #pathThrough(neighbour: string, health: Health): Path {
     if (neighbour === health.peer) return { kind: 'disconnected' }
 
-    const relay = this.#memberlist.find(neighbour)?.health
+    const relay = this.memberlist.find(neighbour)?.health
     return relay === undefined ? { kind: 'unknown' } : { kind: 'relayed', relay }
   }
 
@@ -329,13 +321,13 @@ export class FailureDetector implements Surroundings {
 
     this.#openProbe(health, now, suspectAt).accusers.add(accuser)
     this.#judge(member, now)
-    if (accuser === this.#memberlist.self.peer && member.status === before) {
-      this.#events.emit({ type: 'accused', member })
+    if (accuser === this.memberlist.self.peer && member.status === before) {
+      this.events.emit({ type: 'accused', member })
     }
   }
 
   #measureSlowestLink(): void {
-    this.#slowestMs = slowestLinkMs(this.#memberlist.self, this.#memberlist.live())
+    this.#slowestMs = slowestLinkMs(this.memberlist.self, this.memberlist.live())
   }
 
   // Verdicts
@@ -355,13 +347,13 @@ export class FailureDetector implements Surroundings {
     health.verdict = verdict
     if (verdict.status === before) return
 
-    health.statusAt = this.#clock.now()
-    this.#memberlist.onStatusChanged()
+    health.statusAt = this.clock.now()
+    this.memberlist.onStatusChanged()
     this.#uptime.wakeBy(0)
 
-    this.#events.emit({ type: 'status-changed', member })
+    this.events.emit({ type: 'status-changed', member })
     if (verdict.status === 'dead' && health.isConnected) {
-      this.#events.emit({ type: 'connection-dead', peer: member.peer, cause: 'silence' })
+      this.events.emit({ type: 'connection-dead', peer: member.peer, cause: 'silence' })
     }
   }
 
@@ -373,9 +365,9 @@ export class FailureDetector implements Surroundings {
     if (isRound) this.#roundAt = now + ring.ping * this.heartbeatMs
     this.#measureSlowestLink()
 
-    const onRing = isRound ? nextOnRing(this.#memberlist.self.peer, this.others()) : []
+    const onRing = isRound ? nextOnRing(this.memberlist.self.peer, this.others()) : []
     const toPoll = new Set<string | undefined>()
-    for (const member of this.#memberlist.others()) {
+    for (const member of this.memberlist.others()) {
       this.#watchConnection(member, now, { isRound, isOnRing: onRing.includes(member.health) })
       if (!isLive(member)) continue
 
@@ -385,7 +377,7 @@ export class FailureDetector implements Surroundings {
     }
 
     if (toPoll.size > 0) this.#polledAt = now
-    for (const peer of toPoll) this.#events.emit({ type: 'evidence-wanted', peer })
+    for (const peer of toPoll) this.events.emit({ type: 'evidence-wanted', peer })
   }
 
   /** Pings a neighbour when that is due, and gives up a silent connection. */
@@ -397,22 +389,22 @@ export class FailureDetector implements Surroundings {
 
     const closeAt = closeAtOf(link, timeouts)
     if (now >= closeAt) {
-      this.#events.emit({ type: 'connection-dead', peer, cause: 'silence' })
+      this.events.emit({ type: 'connection-dead', peer, cause: 'silence' })
       return
     }
 
     const isInRound = isOnRing || (isRound && isMissed(health, link, timeouts, now))
-    if (this.#network.greet !== undefined && (isInRound || now >= link.pingDueAt)) {
+    if (this.network.greet !== undefined && (isInRound || now >= link.pingDueAt)) {
       link.onPingSent(now)
       if (isLive(health)) this.#openProbe(health, now, now + timeouts.ackMs)
-      this.#network.greet(peer)
+      this.network.greet(peer)
     }
     this.#uptime.wakeBy(Math.min(link.pingDueAt, closeAt, this.#roundAt))
   }
 
   #accuseIfSilent(member: Member, now: number): void {
     if (member.status !== 'alive' || now < deadlinesOf(member.health, this).suspectAt) return
-    this.#accuse(member, { accuser: this.#memberlist.self.peer, now, suspectAt: now })
+    this.#accuse(member, { accuser: this.memberlist.self.peer, now, suspectAt: now })
   }
 
   #peersToPoll(health: Health, now: number): readonly (string | undefined)[] {

@@ -24,8 +24,6 @@ interface Stall {
 }
 
 export class Uptime {
-  readonly #machine: Clock
-  readonly #task: () => void
   readonly #timer: Timer
   #dueAt = Number.POSITIVE_INFINITY
   /** The length of all stalls so far. */
@@ -36,9 +34,10 @@ export class Uptime {
   /** Whether the last call of the timer was late, and has put off the task. */
   #isTaskDeferred = false
 
-  constructor(machine: Clock, task: () => void) {
-    this.#machine = machine
-    this.#task = task
+  constructor(
+    private readonly machine: Clock,
+    private readonly task: () => void,
+  ) {
     this.#timer = new Timer(machine, (lateMs) => this.#onTimer(lateMs))
   }
 
@@ -58,13 +57,13 @@ export class Uptime {
   }
 
   now(): number {
-    return Math.min(this.#machine.now() - this.#stalledMs, this.#dueAt + slackMs)
+    return Math.min(this.machine.now() - this.#stalledMs, this.#dueAt + slackMs)
   }
 
   /** Records a stall that has just ended, and returns the time. Call it for each input. */
   advance(): number {
     const before = this.#machineMs
-    this.#machineMs = this.#machine.now()
+    this.#machineMs = this.machine.now()
     const stallMs = Math.max(0, this.#machineMs - this.#stalledMs - this.#dueAt - slackMs)
     this.#stalledMs += stallMs
 
@@ -101,6 +100,6 @@ export class Uptime {
     // After a stall, Node.js runs timers before it reads sockets. So the task waits once.
     this.#isTaskDeferred = !this.#isTaskDeferred && lateMs > slackMs
     if (this.#isTaskDeferred) this.wakeBy(0)
-    else this.#task()
+    else this.task()
   }
 }

@@ -63,7 +63,6 @@ interface Announcer {
 }
 
 export class MdnsSupplement {
-  readonly #options: MdnsSupplementOptions
   readonly #sockets = new Map<Family, MulticastSocket>()
   /** The nodes that have announced themselves recently, by peer ID. */
   readonly #announcers = new Map<string, Announcer>()
@@ -75,9 +74,7 @@ export class MdnsSupplement {
   /** Undefined while it is stopped. */
   #cancelTicks: Cancel | undefined
 
-  constructor(options: MdnsSupplementOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: MdnsSupplementOptions) {}
 
   async start(): Promise<void> {
     this.#cancelTicks = every(systemClock, tickMs, () => void this.#tick())
@@ -114,8 +111,8 @@ export class MdnsSupplement {
     try {
       const socket = await MulticastSocket.open(family, {
         onPacket: (data, sender, isOnLink) => this.#onPacket(data, sender, isOnLink),
-        onPortTaken: this.#options.onPortTaken,
-        onError: (error) => this.#options.telemetry.onFailure(`mDNS over ${family}`, error),
+        onPortTaken: this.options.onPortTaken,
+        onError: (error) => this.options.telemetry.onFailure(`mDNS over ${family}`, error),
       })
       if (this.#cancelTicks === undefined) return socket.close()
 
@@ -125,12 +122,12 @@ export class MdnsSupplement {
     } catch (error) {
       // The next tick tries again. Many machines have no IPv6.
       const isUnsupported = (error as NodeJS.ErrnoException).code === 'EAFNOSUPPORT'
-      if (!isUnsupported) this.#options.telemetry.onFailure(`opening mDNS over ${family}`, error)
+      if (!isUnsupported) this.options.telemetry.onFailure(`opening mDNS over ${family}`, error)
     }
   }
 
   #updateInterfaces(): void {
-    const own = this.#options.addresses()
+    const own = this.options.addresses()
     const interfaces = listInterfaces().flatMap((iface) => {
       const hosts = iface.infos.map(({ address }) => address)
       const addresses = own.filter((address) => hosts.includes(hostOf(address)))
@@ -147,7 +144,7 @@ export class MdnsSupplement {
 
   /** Whether no connected node with a smaller peer ID announces on the network of an interface. */
   #isSpeakerOn(iface: NetworkInterface): boolean {
-    const { peer, isConnected } = this.#options
+    const { peer, isConnected } = this.options
     const smaller = [...this.#announcers].filter(([other]) => other < peer && isConnected(other))
     const hosts = smaller.flatMap(([, announcer]) => [...announcer.hosts])
     return !hosts.some((host) => isOnNetworkOf(iface, host))
@@ -169,12 +166,12 @@ export class MdnsSupplement {
     this.#isAnswerDue = false
 
     for (const socket of this.#sockets.values()) {
-      void socket.send(interfaces, ({ addresses }) => encodeAnnouncement(this.#options, addresses))
+      void socket.send(interfaces, ({ addresses }) => encodeAnnouncement(this.options, addresses))
     }
   }
 
   #onPacket(data: Buffer, sender: string, isOnLink: boolean): void {
-    const { serviceTag, isInterfaceChosen, onPeer, onOtherCluster } = this.#options
+    const { serviceTag, isInterfaceChosen, onPeer, onOtherCluster } = this.options
     const packet = decodePacket(data)
     if (packet === undefined) return
 
@@ -188,7 +185,7 @@ export class MdnsSupplement {
       const first = cluster === undefined ? undefined : addresses[0]
       return onOtherCluster(first === undefined ? sender : hostOf(first), cluster)
     }
-    if (peer === undefined || peer === this.#options.peer) return
+    if (peer === undefined || peer === this.options.peer) return
 
     if (cluster !== undefined) this.#onAnnouncement(peer, sender)
     onPeer(peer, reachable(addresses), isOnLink)
@@ -202,7 +199,7 @@ export class MdnsSupplement {
       hosts.add(sender)
       this.#announcers.set(peer, { hosts, heardAt: now })
     }
-    if (known !== undefined || this.#options.isConnected(peer)) return
+    if (known !== undefined || this.options.isConnected(peer)) return
 
     // Answers follow each other no faster than ticks.
     this.#isAnswerDue = true

@@ -50,16 +50,12 @@ type MdnsSocket = EventEmitter & { update: () => void }
 export class Mdns implements Startable {
   /** The option `peerDiscovery` of libp2p. */
   readonly peerDiscovery = [(components: MulticastDNSComponents) => this.#create(components)]
-
-  readonly #options: MdnsOptions
   #library: (PeerDiscovery & { mdns?: MdnsSocket }) | undefined
   /** The packet that the library is handling. */
   #current: { readonly packet: Packet; readonly sender: string } | undefined
   #nextAnswerAt = Number.NEGATIVE_INFINITY
 
-  constructor(options: MdnsOptions) {
-    this.#options = options
-  }
+  constructor(private readonly options: MdnsOptions) {}
 
   /** Register this as a service: libp2p then calls it after the library's start, in that turn. */
   start(): void {
@@ -78,7 +74,7 @@ export class Mdns implements Startable {
         update()
       } catch (error) {
         // The timer tries again in five seconds.
-        this.#options.telemetry.onFailure('joining the mDNS group', error)
+        this.options.telemetry.onFailure('joining the mDNS group', error)
       }
     }
   }
@@ -87,7 +83,7 @@ export class Mdns implements Startable {
   stop(): void {}
 
   #create({ addressManager, logger }: MulticastDNSComponents): PeerDiscovery {
-    const { serviceTag, peer } = this.#options
+    const { serviceTag, peer } = this.options
     const create = mdns({ serviceTag, peerName: instanceNameOf(peer), interval: queryIntervalMs })
 
     // Trap: the library asks for the addresses at each query of any program, and libp2p's manager
@@ -103,7 +99,7 @@ export class Mdns implements Startable {
 
   /** If each node answered each query, the packets would grow with the square of the cluster. */
   #takeTurnToAnswer(): boolean {
-    const { serviceTag, neighbourCount } = this.#options
+    const { serviceTag, neighbourCount } = this.options
     const now = performance.now()
     const isForCluster = this.#current?.packet.questions?.[0]?.name === serviceTag
     if (!isForCluster || now < this.#nextAnswerAt || !this.#isSenderLocal()) return false
@@ -113,7 +109,7 @@ export class Mdns implements Startable {
   }
 
   #ownAddresses(): Multiaddr[] {
-    const { peer, addresses } = this.#options
+    const { peer, addresses } = this.options
     // The library leaves out public addresses, so they must not take the places of others.
     const announced = addresses().filter(isPrivate).slice(0, addressesPerPacket)
     return announced.map((address) => multiaddr(`${address}/p2p/${peer}`))
@@ -125,7 +121,7 @@ export class Mdns implements Startable {
 
     const { id, multiaddrs } = event.detail
     const addresses = multiaddrs.filter((address) => tcpAddress.test(address.toString()))
-    this.#options.onPeer(id.toString(), reachable(addresses))
+    this.options.onPeer(id.toString(), reachable(addresses))
   }
 
   /** The library's socket also receives unicast, which can come from anywhere. */

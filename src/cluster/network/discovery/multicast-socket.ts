@@ -17,20 +17,17 @@ export interface MulticastHandlers {
 }
 
 export class MulticastSocket {
-  readonly #family: Family
-  readonly #socket: Socket
-  readonly #handlers: MulticastHandlers
   /**
    * Linux lets a socket join an IPv4 group on 20 interfaces. These sockets join it on the others,
    * and Linux then delivers their packets to the main socket too.
    */
   readonly #extraMembers: Socket[] = []
 
-  private constructor(family: Family, socket: Socket, handlers: MulticastHandlers) {
-    this.#handlers = handlers
-    this.#family = family
-    this.#socket = socket
-  }
+  private constructor(
+    private readonly family: Family,
+    private readonly socket: Socket,
+    private readonly handlers: MulticastHandlers,
+  ) {}
 
   /** Rejects if this machine lacks the family, or if no file descriptor is free. */
   static async open(family: Family, handlers: MulticastHandlers): Promise<MulticastSocket> {
@@ -57,7 +54,7 @@ export class MulticastSocket {
     interfaces: readonly Each[],
     packetFor: (iface: Each) => Uint8Array,
   ): Promise<void> {
-    const group = groups[this.#family]
+    const group = groups[this.family]
 
     // The choice of the interface applies to the whole socket, so one packet follows the other.
     for (const iface of interfaces) {
@@ -65,15 +62,15 @@ export class MulticastSocket {
       if (local === undefined) continue
 
       try {
-        this.#socket.setMulticastInterface(local)
+        this.socket.setMulticastInterface(local)
         this.#join(local)
         const error = await new Promise((resolve) =>
-          this.#socket.send(packetFor(iface), mdnsPort, group, resolve),
+          this.socket.send(packetFor(iface), mdnsPort, group, resolve),
         )
-        if (error) this.#handlers.onError(error)
+        if (error) this.handlers.onError(error)
       } catch (error) {
         // The interface has just gone, or its address is not usable yet.
-        this.#handlers.onError(error)
+        this.handlers.onError(error)
       }
     }
   }
@@ -85,21 +82,21 @@ export class MulticastSocket {
 
   close(): void {
     this.closeExtraMembers()
-    this.#socket.close()
+    this.socket.close()
   }
 
   #localAddressOf({ name, infos }: NetworkInterface): string | undefined {
-    if (this.#family === 'udp4') return infos.find(({ family }) => family === 'IPv4')?.address
+    if (this.family === 'udp4') return infos.find(({ family }) => family === 'IPv4')?.address
     return infos.some(({ family }) => family === 'IPv6') ? `::%${name}` : undefined
   }
 
   #join(local: string): void {
-    const group = groups[this.#family]
-    for (const member of [this.#socket, ...this.#extraMembers]) {
+    const group = groups[this.family]
+    for (const member of [this.socket, ...this.#extraMembers]) {
       if (tryToJoin(member, group, local) !== 'full') return
     }
 
-    const member = createSocket(this.#family)
+    const member = createSocket(this.family)
     if (tryToJoin(member, group, local) === 'joined') this.#extraMembers.push(member)
     else member.close()
   }

@@ -15,14 +15,11 @@ import { limits } from '../limits.ts'
 type Registrar = GossipSubComponents['registrar']
 
 export class GossipStreams {
-  readonly #telemetry: Telemetry
   /** By connection, the stream that gossipsub has asked for and not taken yet. */
   readonly #pending = new Map<Connection, Stream | 'opening'>()
   #topology: Topology | undefined
 
-  constructor(telemetry: Telemetry) {
-    this.#telemetry = telemetry
-  }
+  constructor(private readonly telemetry: Telemetry) {}
 
   /** The registrar for gossipsub, which gets all its connections from there. */
   registrar(registrar: Registrar): Registrar {
@@ -85,7 +82,7 @@ export class GossipStreams {
       })
       this.#offer(connection)
     } catch (error) {
-      this.#telemetry.onFailure(`opening gossip with ${connection.remotePeer.toString()}`, error)
+      this.telemetry.onFailure(`opening gossip with ${connection.remotePeer.toString()}`, error)
       // gossipsub does not try again, so the peer needs a new connection.
       this.#pending.delete(connection)
       if (connection.status === 'open') connection.abort(error as Error)

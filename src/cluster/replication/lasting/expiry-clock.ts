@@ -25,13 +25,12 @@ interface Bases {
 }
 
 export class ExpiryClock {
-  readonly #memberlist: Memberlist
-  readonly #clock: Clock
   #bases: Bases
 
-  constructor(memberlist: Memberlist, clock: Clock) {
-    this.#memberlist = memberlist
-    this.#clock = clock
+  constructor(
+    private readonly memberlist: Memberlist,
+    private readonly clock: Clock,
+  ) {
     this.#bases = this.#measure()
   }
 
@@ -51,7 +50,7 @@ export class ExpiryClock {
   /** The expiry time of a value that is set now. */
   expiresAtFor(ttlMs: number): number {
     const { own, latest } = this.#bases
-    return Math.round(this.#clock.wallMs() + (latest - own) + ttlMs)
+    return Math.round(this.clock.wallMs() + (latest - own) + ttlMs)
   }
 
   /** From when on a value is hidden, on the monotonic clock. */
@@ -68,8 +67,8 @@ export class ExpiryClock {
   }
 
   #measure(): Bases {
-    const own = this.#clock.wallMs() - this.#clock.now()
-    const differing = this.#memberlist
+    const own = this.clock.wallMs() - this.clock.now()
+    const differing = this.memberlist
       .neighbours()
       // An earlier clock shows hidden values again, so the tombstones of its node must come first.
       .filter((member) => isSynced(member) || (member.sync.wallBaseMs ?? own) > own)

@@ -50,15 +50,13 @@ export interface LastingParts {
 
 export class LastingValues {
   readonly expiryClock: ExpiryClock
-  readonly #parts: LastingParts
   /** The registers of each channel, including those that this node only relays. */
   readonly #registers = new Map<string, Registers>()
   /** The timer of each key whose value expires. */
   readonly #timers = new Map<string, Key & { readonly cancel: Cancel }>()
   #isStopped = false
 
-  constructor(parts: LastingParts) {
-    this.#parts = parts
+  constructor(private readonly parts: LastingParts) {
     this.expiryClock = new ExpiryClock(parts.memberlist, parts.clock)
     for (const channel of parts.states.keys()) this.open(channel)
   }
@@ -72,13 +70,13 @@ export class LastingValues {
 
   /** Whether the entries of a key can be lasting. Of a channel that this node lacks, all can. */
   concerns({ channel, key }: Key): boolean {
-    const state = this.#parts.states.get(channel)
+    const state = this.parts.states.get(channel)
     return state === undefined || isLasting(state.channel, key)
   }
 
   /** The version that decides a lasting key of a channel of this node. It can have expired. */
   winnerOf(channel: string, key: string): Version | undefined {
-    const state = this.#parts.states.get(channel)
+    const state = this.parts.states.get(channel)
     if (state === undefined || !isLasting(state.channel, key)) return undefined
 
     const versions = this.#versionsOf({ channel, key })
@@ -96,7 +94,7 @@ export class LastingValues {
 
     const { expiry } = winner
     const isHidden =
-      expiry !== undefined && this.#parts.clock.now() >= this.expiryClock.hiddenAt(expiry)
+      expiry !== undefined && this.parts.clock.now() >= this.expiryClock.hiddenAt(expiry)
     return isHidden ? undefined : winner
   }
 
@@ -116,7 +114,7 @@ export class LastingValues {
 
   /** Reads the disk. */
   restore(): void {
-    const { states, store } = this.#parts
+    const { states, store } = this.parts
     for (const [channel, registers] of this.#registers) {
       if (!states.has(channel)) continue
       for (const range of store.takeRanges(channel)) Array.from(registers.retire(range))
@@ -157,7 +155,7 @@ export class LastingValues {
     const entry = feed.get(key.channel, key.key)
     if (entry === undefined || feed.entity === '') return
     // In a channel that this node lacks, only the stamp shows that a key is lasting.
-    if (entry.stamp === undefined && !this.#parts.states.has(key.channel)) return
+    if (entry.stamp === undefined && !this.parts.states.has(key.channel)) return
 
     // Gossip brings an entry when it is written, and a sync at any time before it expires.
     this.merge(key, this.#versionOf(key.key, feed.entity, entry, { isLoose: via === 'sync' }))
@@ -189,7 +187,7 @@ export class LastingValues {
 
   /** Call it when a clock can have been set. */
   checkClocks(): void {
-    if (this.expiryClock.update()) this.#parts.events.run(this.#showAll([...this.#timers.values()]))
+    if (this.expiryClock.update()) this.parts.events.run(this.#showAll([...this.#timers.values()]))
   }
 
   /** Forgets the oldest deletions above the limit. Call it now and then. */
@@ -203,7 +201,7 @@ export class LastingValues {
   // Versions
 
   get #own(): Feed {
-    return this.#parts.memberlist.self.feed
+    return this.parts.memberlist.self.feed
   }
 
   #versionsOf({ channel, key }: Key): readonly Version[] {
@@ -216,7 +214,7 @@ export class LastingValues {
     entry: Written,
     age: { readonly isLoose: boolean },
   ): Version {
-    const { clock } = this.#parts
+    const { clock } = this.parts
     return versionOf(key, entity, entry, (ttl) => {
       const estimateMs = estimateInFeed(ttl, entry.time, clock.wallMs())
       const expiresAt = expiresAtOf(ttl, entry.time, estimateMs)
@@ -233,7 +231,7 @@ export class LastingValues {
       return {
         ttlMs: ttl.ms,
         expiresAt,
-        ceilingAt: this.#parts.clock.now() + leftMs,
+        ceilingAt: this.parts.clock.now() + leftMs,
         isLoose: true,
       }
     }
@@ -272,7 +270,7 @@ export class LastingValues {
 
   /** Writes the versions of a key, unless the own entry is the only one: that is there already. */
   #store({ channel, key }: Key, ownEntry: Written | undefined): void {
-    const { states, store } = this.#parts
+    const { states, store } = this.parts
     const state = states.get(channel)
     if (state === undefined || !isPersistent(state.channel, key)) return
 
@@ -284,7 +282,7 @@ export class LastingValues {
   }
 
   #storeRanges(channel: string): void {
-    const { states, store } = this.#parts
+    const { states, store } = this.parts
     const growths = this.#registers.get(channel)?.takeGrowths() ?? []
     const isOnDisk = (states.get(channel)?.channel.persistent ?? false) !== false
     if (isOnDisk) for (const growth of growths) store.keepGrowth(channel, growth)
@@ -294,7 +292,7 @@ export class LastingValues {
     if (this.#isStopped) return
     this.#setTimer({ channel, key })
 
-    const state = this.#parts.states.get(channel)
+    const state = this.parts.states.get(channel)
     if (state === undefined) return
     const shown = this.valueOf(channel, key)
     const entry = shown && { entity: shown.entity, value: copyOf(shown.value), time: shown.time }
@@ -302,7 +300,7 @@ export class LastingValues {
     state.showLasting(key, entry, cause)
 
     if (shown === undefined || shown.isBound) {
-      this.#parts.events.emit({ type: 'lasting-key-unsettled', channel, key })
+      this.parts.events.emit({ type: 'lasting-key-unsettled', channel, key })
     }
   }
 
@@ -318,7 +316,7 @@ export class LastingValues {
    * the winner expires. A node that lacks the channel cannot choose it, and waits for the tombstone.
    */
   #setTimer(key: Key): void {
-    const { clock } = this.#parts
+    const { clock } = this.parts
     if (this.#timers.size > 0) {
       this.#timers.get(idOf(key))?.cancel()
       this.#timers.delete(idOf(key))

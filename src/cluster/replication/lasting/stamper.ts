@@ -9,18 +9,15 @@ interface Writer extends Pick<OwnFeed, 'entity' | 'continuedAfter'> {
 }
 
 export class Stamper {
-  readonly #own: OwnFeed
-  readonly #name: string
-  readonly #incarnation: number
   /** The last serial number in each channel. */
   readonly #serials = new Map<string, number>()
   readonly #writers: Writer[] = []
 
-  constructor(own: OwnFeed, name: string, incarnation: number) {
-    this.#own = own
-    this.#name = name
-    this.#incarnation = incarnation
-  }
+  constructor(
+    private readonly own: OwnFeed,
+    private readonly name: string,
+    private readonly incarnation: number,
+  ) {}
 
   nextDot(channel: string): Dot {
     const serial = (this.#serials.get(channel) ?? 0) + 1
@@ -45,18 +42,18 @@ export class Stamper {
 
   /** This ID is the same in each run of a server, and differs between the servers of a pair. */
   #serverId(): string {
-    return digitsOf(this.#own.entity) + hash('sha1', this.#name, 'base64url').slice(0, 3)
+    return digitsOf(this.own.entity) + hash('sha1', this.name, 'base64url').slice(0, 3)
   }
 
   /** A restored disk gets a new writer, and so does a machine that notices its rollback. */
   #writer(): string {
-    const { peer, entity, continuedAfter } = this.#own
+    const { peer, entity, continuedAfter } = this.own
     const known = this.#writers.find(
       (each) => each.entity === entity && each.continuedAfter === continuedAfter,
     )
     if (known !== undefined) return known.id
 
-    const origin = `${peer} ${entity} ${this.#incarnation} ${continuedAfter}`
+    const origin = `${peer} ${entity} ${this.incarnation} ${continuedAfter}`
     const id = this.#serverId() + hash('sha1', origin, 'base64url').slice(0, 8)
     this.#writers.push({ entity, continuedAfter, id })
     return id

@@ -56,12 +56,9 @@ export interface ClientParts {
 }
 
 export class SyncClient {
-  readonly #parts: ClientParts
   #firstSyncAt: number | undefined
 
-  constructor(parts: ClientParts) {
-    this.#parts = parts
-  }
+  constructor(private readonly parts: ClientParts) {}
 
   /** When the first response had arrived whole. */
   get firstSyncAt(): number | undefined {
@@ -71,9 +68,7 @@ export class SyncClient {
   /** Whether a sync was completed with a member that had joined, or only with starting ones. */
   get syncedWith(): 'joined' | 'starting' | 'none' {
     if (this.#firstSyncAt === undefined) return 'none'
-    const hasMetCluster = this.#parts.memberlist
-      .others()
-      .some(({ sync }) => sync.stage === 'joined')
+    const hasMetCluster = this.parts.memberlist.others().some(({ sync }) => sync.stage === 'joined')
     return hasMetCluster ? 'joined' : 'starting'
   }
 
@@ -96,7 +91,7 @@ export class SyncClient {
     trigger: Trigger,
     fetch: (sync: Sync) => Promise<SyncResponse>,
   ): Promise<SyncResult> {
-    const { memberlist, clock, telemetry } = this.#parts
+    const { memberlist, clock, telemetry } = this.parts
     const sync = { peer, trigger, beganAt: clock.now(), bytes: 0 }
     const summary = (): string => {
       const tookMs = Math.round(clock.now() - sync.beganAt)
@@ -119,7 +114,7 @@ export class SyncClient {
   }
 
   async #fetchAll(sync: Sync, inquiry: Inquiry): Promise<SyncResponse> {
-    const { memberlist, receiver, exchange, clock } = this.#parts
+    const { memberlist, receiver, exchange, clock } = this.parts
     const header = await this.#ask(sync, { inquiry })
     // Most lasting values are in the feeds that have just arrived.
     if (header.differs === true) await receiver.applied()
@@ -134,7 +129,7 @@ export class SyncClient {
   }
 
   #recordCompletion(member: Member, header: SyncResponse, tookMs: number): void {
-    const { detector, dialler, events } = this.#parts
+    const { detector, dialler, events } = this.parts
     if (!isSynced(member)) events.emit({ type: 'clock-moved' })
 
     member.sync.isAhead = false
@@ -146,7 +141,7 @@ export class SyncClient {
   /** Yields the parts of a response. Whatever the network fails with becomes `peer-unreachable`. */
   async *#send(sync: Sync, request: Uint8Array): AsyncGenerator<Uint8Array> {
     try {
-      for await (const part of this.#parts.network.request(sync.peer, request)) {
+      for await (const part of this.parts.network.request(sync.peer, request)) {
         sync.bytes += part.length
         yield part
       }
@@ -159,7 +154,7 @@ export class SyncClient {
 
   /** One request. Its response is a header, then lasting values, and then the messages of feeds. */
   async #ask(sync: Sync, fields: RequestFields): Promise<SyncResponse> {
-    const { memberlist, exchange, receipts, clock, events } = this.#parts
+    const { memberlist, exchange, receipts, clock, events } = this.parts
     const { peer, trigger } = sync
     const { mark } = receipts
     const member = memberlist.find(peer)
@@ -197,7 +192,7 @@ export class SyncClient {
   }
 
   #request(asked: OtherMember | undefined, now: number): Required<SyncRequest> {
-    const { memberlist, gossip, exchange, digests } = this.#parts
+    const { memberlist, gossip, exchange, digests } = this.parts
     const own = memberlist.self.feed
     const others = memberlist.others()
 
@@ -222,7 +217,7 @@ export class SyncClient {
   }
 
   #takeHeader(member: OtherMember, header: SyncResponse, askedAt: number): void {
-    const { memberlist, detector, digests } = this.#parts
+    const { memberlist, detector, digests } = this.parts
     if (member.sync.stage !== 'joined' && this.#promisesValues(header)) member.sync.isAhead = true
     this.#measure(member, header, askedAt)
     if (header.groups !== undefined) digests.noteLaterRelease(member)
@@ -239,7 +234,7 @@ export class SyncClient {
    * only from the first node that has joined, and together with the feed of a new server.
    */
   #promisesValues({ differs, feeds, stage = 'joined' }: SyncResponse): boolean {
-    const { memberlist } = this.#parts
+    const { memberlist } = this.parts
     if (differs !== true) return false
     if (stage === 'joined' && this.syncedWith !== 'joined') return true
 
@@ -249,7 +244,7 @@ export class SyncClient {
   }
 
   #measure({ sync }: Member, { wallMs }: SyncResponse, askedAt: number): void {
-    const { clock, events } = this.#parts
+    const { clock, events } = this.parts
     const roundTripMs = clock.now() - askedAt
     sync.roundTripMs = Math.round(100 * roundTripMs) / 100
     if (wallMs === undefined) return
@@ -270,13 +265,13 @@ export class SyncClient {
    * They would ignore it.
    */
   #noticeRollback(header: SyncResponse): void {
-    const own = this.#parts.memberlist.self.feed
+    const own = this.parts.memberlist.self.feed
     const ownHeartbeat = own.head?.heartbeat ?? 0
     const length = lengthIn(header, own.peer)
     if (length <= own.length && (header.heartbeat ?? 0) <= ownHeartbeat) return
 
     own.continueAfter(knownHeartbeatOf(header, ownHeartbeat), length)
-    this.#parts.gossip.commitSoon()
+    this.parts.gossip.commitSoon()
   }
 
   /**
@@ -295,7 +290,7 @@ export class SyncClient {
     const message = { ...part, first: part.length - updates.length, updates }
     // The age is reckoned from the request, so evidence never becomes younger on its way.
     const date = ageMs === undefined ? undefined : askedAt - ageMs
-    this.#parts.receiver.receive(message, { from: peer, via: 'sync', date })
+    this.parts.receiver.receive(message, { from: peer, via: 'sync', date })
   }
 
   /** Whether a live member has written a version in its present run, so that gossip spreads it. */
@@ -303,7 +298,7 @@ export class SyncClient {
     if (news.kind === 'range') return false
 
     const { version } = news
-    return this.#parts.memberlist.all().some(({ status, description }) => {
+    return this.parts.memberlist.all().some(({ status, description }) => {
       if (status !== 'alive' || description?.entity !== version.entity) return false
       return version.time >= description.incarnation
     })
@@ -311,7 +306,7 @@ export class SyncClient {
 
   /** Other neighbours may lack the same lasting values. The request makes them ask back. */
   #askOtherNeighbours(source: string): void {
-    const { memberlist, events } = this.#parts
+    const { memberlist, events } = this.parts
     for (const { peer } of memberlist.neighbours()) {
       if (peer !== source) {
         events.emit({ type: 'sync-wanted', peer, trigger: 'lasting values differ' })

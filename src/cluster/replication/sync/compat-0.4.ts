@@ -44,13 +44,10 @@ export interface DigestParts {
 }
 
 export class DigestExchange {
-  readonly #parts: DigestParts
   readonly #ofLaterReleases = new WeakSet<Member>()
   readonly #exchanged = new WeakMap<Member, Map<string, Exchanged>>()
 
-  constructor(parts: DigestParts) {
-    this.#parts = parts
-  }
+  constructor(private readonly parts: DigestParts) {}
 
   noteLaterRelease(member: Member): void {
     this.#ofLaterReleases.add(member)
@@ -60,7 +57,7 @@ export class DigestExchange {
   askWith(member: Member): Digests {
     if (this.#ofLaterReleases.has(member)) return []
 
-    return [...this.#parts.lasting.registers].map(([channel, registers]) => {
+    return [...this.parts.lasting.registers].map(([channel, registers]) => {
       const exchanged = this.#exchanged.get(member)?.get(channel)
       if (exchanged !== undefined) {
         const state = stateOf(member, exchanged, registers)
@@ -72,7 +69,7 @@ export class DigestExchange {
   }
 
   answer(member: Member, { lasting: digests = [] }: SyncRequest): LastingAnswer {
-    const { lasting, events } = this.#parts
+    const { lasting, events } = this.parts
     const byChannel = this.#exchanged.get(member) ?? new Map<string, Exchanged>()
     this.#exchanged.set(member, byChannel)
 
@@ -97,7 +94,7 @@ export class DigestExchange {
   }
 
   #itemsOf({ channel, key }: Key): LastingItem[] {
-    const { lasting, memberlist } = this.#parts
+    const { lasting, memberlist } = this.parts
     const version = this.#chosen({ channel, key }, lasting.registers.get(channel)?.get(key) ?? [])
     if (version === undefined) return []
 
@@ -113,7 +110,7 @@ export class DigestExchange {
 
   /** Such a node leaves the deletions out when it has too many. */
   #digestOf(channel: string, registers: Registers): number {
-    const forgottenMs = this.#parts.clock.wallMs() - rememberedMs
+    const forgottenMs = this.parts.clock.wallMs() - rememberedMs
     let ofValues = 0
     let ofDeletions = 0
     let deletionCount = 0
@@ -137,7 +134,7 @@ export class DigestExchange {
 
     const tied = versions.filter((version) => version.kind === 'value')
     return (
-      this.#parts.states.get(channel)?.refusals.choose(key, tied) ?? newestOf(latestReducer(), tied)
+      this.parts.states.get(channel)?.refusals.choose(key, tied) ?? newestOf(latestReducer(), tied)
     )
   }
 }

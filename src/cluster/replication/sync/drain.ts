@@ -38,7 +38,6 @@ export interface DrainParts {
 }
 
 export class Drain {
-  readonly #parts: DrainParts
   readonly #excusedUntil = new WeakMap<Member, number>()
   /** When the last ping to each near neighbour was sent, until its ack arrives. */
   readonly #pingedAt = new WeakMap<Member, number>()
@@ -47,9 +46,7 @@ export class Drain {
   /** The bytes that gossip had sent at the last wait, and when a relayed member has them. */
   #last = { bytes: 0, until: Number.NEGATIVE_INFINITY }
 
-  constructor(parts: DrainParts) {
-    this.#parts = parts
-  }
+  constructor(private readonly parts: DrainParts) {}
 
   stop(): void {
     for (const over of this.#waits) over.abort()
@@ -57,7 +54,7 @@ export class Drain {
 
   /** Resolves when no link has a long queue of this node's changes, or after `waitMaxMs`. */
   async wait(): Promise<void> {
-    const { memberlist, gossip, clock } = this.#parts
+    const { memberlist, gossip, clock } = this.parts
     if (this.#isNeedless()) return
     gossip.commitAll()
 
@@ -82,7 +79,7 @@ export class Drain {
     if (pingedAt === undefined) return
 
     // The ack can be that of an earlier ping of the failure detector.
-    const sentAt = Math.ceil(this.#parts.clock.now() - roundTripMs)
+    const sentAt = Math.ceil(this.parts.clock.now() - roundTripMs)
     if (sentAt >= Math.floor(pingedAt)) this.#pingedAt.delete(member)
   }
 
@@ -91,7 +88,7 @@ export class Drain {
   }
 
   #isNeedless(): boolean {
-    const { memberlist, detector, gossip } = this.#parts
+    const { memberlist, detector, gossip } = this.parts
     const hasFewChanges = memberlist.self.feed.waitingCount < harmless.changes
     const hasFewBytes = gossip.wanBytes - this.#last.bytes < harmless.bytes
     return hasFewChanges && hasFewBytes && detector.farMembers().length === 0
@@ -101,12 +98,12 @@ export class Drain {
     if (member.health.link?.isNear === true) await this.#waitForNear(member, over)
     else await settledOrAborted([this.#waitForFar(member, over)], over)
 
-    if (over.aborted) this.#excusedUntil.set(member, this.#parts.clock.now() + excusedMs)
+    if (over.aborted) this.#excusedUntil.set(member, this.parts.clock.now() + excusedMs)
   }
 
   /** Waits only for the ping of the last call, so that on a LAN both nodes work at the same time. */
   async #waitForNear(member: Member, over: AbortSignal): Promise<void> {
-    const { network, clock } = this.#parts
+    const { network, clock } = this.parts
     if (network.isUnlimited?.(member.peer) === true) return
 
     while (this.#pingedAt.has(member) && !over.aborted) await pause(clock, pauseMs.near, over)
@@ -117,7 +114,7 @@ export class Drain {
   }
 
   async #waitForFar(member: Member, over: AbortSignal): Promise<void> {
-    const { memberlist, client, clock } = this.#parts
+    const { memberlist, client, clock } = this.parts
     const { peer, length } = memberlist.self.feed
 
     while (member.isConnected && !over.aborted) {
@@ -128,7 +125,7 @@ export class Drain {
   }
 
   async #waitForRelayed(over: AbortSignal): Promise<void> {
-    const { detector, gossip, clock } = this.#parts
+    const { detector, gossip, clock } = this.parts
     const now = clock.now()
     const bytes = gossip.wanBytes
     const sentAt = this.#last.until + (bytes - this.#last.bytes) / relayedBytesPerMs

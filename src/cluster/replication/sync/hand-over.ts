@@ -32,12 +32,13 @@ export interface HandOverParts {
 
 /** All steps together take at most `maxMs`. Call `end` after the last one. */
 export class HandOver {
-  readonly #parts: HandOverParts
   readonly #over = new AbortController()
   readonly #cancelTimeout: Cancel
 
-  constructor(parts: HandOverParts, maxMs: number) {
-    this.#parts = parts
+  constructor(
+    private readonly parts: HandOverParts,
+    maxMs: number,
+  ) {
     this.#cancelTimeout = parts.clock.after(maxMs, () => this.#over.abort())
     // Node.js would warn the application when many neighbours are awaited.
     setMaxListeners(0, this.#over.signal)
@@ -45,7 +46,7 @@ export class HandOver {
 
   /** Whether writes of this run still have to reach a node that this one can expect to reach. */
   get owesWrites(): boolean {
-    const { memberlist, receipts } = this.#parts
+    const { memberlist, receipts } = this.parts
     const neighbours = memberlist.neighbours()
     if (neighbours.length === 0) return receipts.unconfirmedCount > 0 && this.#expectsNeighbour()
 
@@ -57,7 +58,7 @@ export class HandOver {
 
   /** How many writes of this run no other node has confirmed, although there should be one. */
   get strandedCount(): number {
-    const { memberlist, seeds, receipts } = this.#parts
+    const { memberlist, seeds, receipts } = this.parts
     const others = memberlist.others()
     if (others.some((member) => this.#hasWrites(member))) return 0
 
@@ -70,13 +71,13 @@ export class HandOver {
 
   /** Resolves when each neighbour has all lasting values of this node, also those of others. */
   async passOnValues(): Promise<void> {
-    const transfers = this.#parts.memberlist.neighbours().map((member) => this.#passOnTo(member))
+    const transfers = this.parts.memberlist.neighbours().map((member) => this.#passOnTo(member))
     await settledOrAborted(transfers, this.#over.signal)
   }
 
   /** Resolves when this node owes no more writes. */
   async passOnWrites(): Promise<void> {
-    const { memberlist, clock } = this.#parts
+    const { memberlist, clock } = this.parts
     const asking = new Set<Member>()
 
     while (this.owesWrites && !this.#over.signal.aborted) {
@@ -91,7 +92,7 @@ export class HandOver {
 
   /** A published goodbye can get lost, and the node would be missed as dead. A sync repeats it. */
   async repeatGoodbye(): Promise<void> {
-    const { memberlist, client } = this.#parts
+    const { memberlist, client } = this.parts
     if (this.#over.signal.aborted) return
 
     const syncs = memberlist.neighbours().map(({ peer }) => client.sync(peer, 'hand-over'))
@@ -105,7 +106,7 @@ export class HandOver {
 
   /** A simulated LAN delivers what is published. Tests there await a stop while time stands still. */
   #hasWrites(member: Member): boolean {
-    const { receipts, gossip, network } = this.#parts
+    const { receipts, gossip, network } = this.parts
     if (receipts.hasConfirmedAll(member)) return true
 
     const isSimulated = network.isUnlimited?.(member.peer) === true
@@ -114,7 +115,7 @@ export class HandOver {
 
   /** A member can reconnect, and a node that has just started can still be dialling. */
   #expectsNeighbour(): boolean {
-    const { memberlist, seeds, client } = this.#parts
+    const { memberlist, seeds, client } = this.parts
     if (client.firstSyncAt !== undefined) return memberlist.others().some(isLive)
 
     const isDialled = ({ status, contact }: Member): boolean =>
@@ -123,14 +124,14 @@ export class HandOver {
   }
 
   async #askForReceipt({ peer }: Member): Promise<void> {
-    const { gossip, client, clock } = this.#parts
+    const { gossip, client, clock } = this.parts
     gossip.commitAll()
     await client.syncFeeds(peer, 'hand-over')
     await pause(clock, pauseMs, this.#over.signal)
   }
 
   async #passOnTo(member: Member): Promise<void> {
-    const { memberlist, client, clock } = this.#parts
+    const { memberlist, client, clock } = this.parts
     const own = memberlist.self.feed
 
     while (!this.#over.signal.aborted && member.isConnected && member.status === 'alive') {

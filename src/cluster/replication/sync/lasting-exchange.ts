@@ -69,16 +69,13 @@ export type News =
   | { readonly kind: 'range' }
 
 export class LastingExchange {
-  readonly #lasting: LastingValues
-  readonly #clock: Clock
-
-  constructor(lasting: LastingValues, clock: Clock) {
-    this.#lasting = lasting
-    this.#clock = clock
-  }
+  constructor(
+    private readonly lasting: LastingValues,
+    private readonly clock: Clock,
+  ) {}
 
   sums(): Sums {
-    const all = [...this.#lasting.registers].map(([channel, { buckets }]) => ({
+    const all = [...this.lasting.registers].map(([channel, { buckets }]) => ({
       channel,
       sum: buckets.sum,
     }))
@@ -87,9 +84,9 @@ export class LastingExchange {
 
   /** The groups of the channels in which another node has other sums. */
   compareSums(theirs: Sums): Groups {
-    for (const { channel } of theirs) this.#lasting.open(channel)
+    for (const { channel } of theirs) this.lasting.open(channel)
 
-    return [...this.#lasting.registers].flatMap(([channel, { buckets }]) => {
+    return [...this.lasting.registers].flatMap(([channel, { buckets }]) => {
       const theirSum = theirs.find((each) => each.channel === channel)?.sum ?? 0
       return buckets.sum === theirSum
         ? []
@@ -100,7 +97,7 @@ export class LastingExchange {
   /** The buckets of the groups in which another node has other sums. */
   compareGroups(theirs: Groups): Buckets {
     return theirs.flatMap(({ channel, mark, sums }) => {
-      const buckets = this.#lasting.open(channel)?.buckets
+      const buckets = this.lasting.open(channel)?.buckets
       if (buckets === undefined) return []
 
       const groups = sums
@@ -116,7 +113,7 @@ export class LastingExchange {
   partsFor(theirs: Buckets): Parts {
     const lists = theirs.flatMap(({ channel, mark, groups }) => {
       const sums = new Map(groups.map((each) => [each.group, each.sums]))
-      const delta = this.#lasting.registers.get(channel)?.buckets.delta(sums, mark)
+      const delta = this.lasting.registers.get(channel)?.buckets.delta(sums, mark)
       if (delta === undefined) return []
 
       const versionParts = inParts(delta.versions, ([key, versions]) =>
@@ -141,7 +138,7 @@ export class LastingExchange {
     const lists = missing.map(({ feed, since }) => {
       const keys = feed
         .keysSince(since, channel)
-        .filter((key) => this.#lasting.concerns({ channel, key }))
+        .filter((key) => this.lasting.concerns({ channel, key }))
 
       return inParts(keys, (key) => this.#winnersOverEntry(feed, { channel, key }, sent))
     })
@@ -161,20 +158,20 @@ export class LastingExchange {
     for (const { channel, key, json } of items) {
       const range = readRange(json)
       if (range !== undefined) {
-        if (yield* this.#lasting.retire(channel, range)) news.push({ kind: 'range' })
+        if (yield* this.lasting.retire(channel, range)) news.push({ kind: 'range' })
         continue
       }
 
       const version = this.#received(key, json ?? {})
       if (version === undefined) continue
-      if (this.#lasting.merge({ channel, key }, version)) news.push({ kind: 'version', version })
+      if (this.lasting.merge({ channel, key }, version)) news.push({ kind: 'version', version })
       yield
     }
   }
 
   /** `sent` has the keys whose versions the response contains so far. */
   #winnersOverEntry(feed: Feed, { channel, key }: Key, sent: Set<string>): LastingItem[] {
-    const registers = this.#lasting.registers.get(channel)
+    const registers = this.lasting.registers.get(channel)
     const entry = feed.committed(channel, key)
     if (registers === undefined || entry === undefined) return []
 
@@ -205,8 +202,8 @@ export class LastingExchange {
     const sent = { entity: version.entity, value, time, stamp: stampTupleOf(stamp), end: undefined }
     if (expiry === undefined) return sent
 
-    const endAt = expiry.isLoose ? this.#lasting.expiryClock.hiddenAt(expiry) : expiry.ceilingAt
-    return { ...sent, end: [Math.max(0, Math.ceil(endAt - this.#clock.now())), expiry.isLoose] }
+    const endAt = expiry.isLoose ? this.lasting.expiryClock.hiddenAt(expiry) : expiry.ceilingAt
+    return { ...sent, end: [Math.max(0, Math.ceil(endAt - this.clock.now())), expiry.isLoose] }
   }
 
   /** Another node wrote it, so it can be anything. */
@@ -219,8 +216,8 @@ export class LastingExchange {
       const isLoose = end?.[1] === true
       return {
         ttlMs: ttl.ms,
-        expiresAt: expiresAtOf(ttl, time, this.#clock.wallMs() + remainingMs),
-        ceilingAt: this.#clock.now() + (isLoose ? ttl.ms : remainingMs),
+        expiresAt: expiresAtOf(ttl, time, this.clock.wallMs() + remainingMs),
+        ceilingAt: this.clock.now() + (isLoose ? ttl.ms : remainingMs),
         isLoose,
       }
     }

@@ -12,15 +12,12 @@ export interface Mark {
 }
 
 export class Receipts {
-  readonly #own: OwnFeed
   readonly #confirmedCounts = new WeakMap<Member, number>()
   #writeCount = 0
   /** The most writes that any member has confirmed. That member can be gone by now. */
   #confirmedMax = 0
 
-  constructor(own: OwnFeed) {
-    this.#own = own
-  }
+  constructor(private readonly own: OwnFeed) {}
 
   /** How many writes no other node is known to have. */
   get unconfirmedCount(): number {
@@ -29,7 +26,7 @@ export class Receipts {
 
   /** The present end of the own feed. It proves nothing while changes wait for their commit. */
   get mark(): Mark {
-    return { length: this.#own.length, writeCount: this.#own.hasChanges ? 0 : this.#writeCount }
+    return { length: this.own.length, writeCount: this.own.hasChanges ? 0 : this.#writeCount }
   }
 
   hasConfirmedAll(member: Member): boolean {

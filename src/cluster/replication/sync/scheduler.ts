@@ -25,7 +25,6 @@ export interface SchedulerParts {
 }
 
 export class SyncScheduler {
-  readonly #parts: SchedulerParts
   /** The peers to sync with. */
   readonly #waiting = new Map<string, Trigger>()
   /** When each sync began that is under way. */
@@ -36,9 +35,7 @@ export class SyncScheduler {
   #cancelDelayed: Cancel = () => {}
   #cancelRetry: Cancel = () => {}
 
-  constructor(parts: SchedulerParts) {
-    this.#parts = parts
-  }
+  constructor(private readonly parts: SchedulerParts) {}
 
   /** Whether responses are outstanding, which can bring missing updates. */
   get isSyncing(): boolean {
@@ -69,14 +66,14 @@ export class SyncScheduler {
 
   /** Syncs with the next neighbour after half a heartbeat. A later call starts the wait anew. */
   requestSoon(trigger: Trigger): void {
-    const { memberlist, clock } = this.#parts
+    const { memberlist, clock } = this.parts
     this.#cancelDelayed()
     this.#cancelDelayed = clock.after(memberlist.minHeartbeatMs / 2, () => this.request(trigger))
   }
 
   /** Views also differ while news is on its way, so a sync follows only if the difference lasts. */
   onView({ peer, isConnected, sync }: Member, view: number): void {
-    const { memberlist, clock } = this.#parts
+    const { memberlist, clock } = this.parts
     if (!isConnected) return
     if (view === memberlist.view) {
       sync.viewDiffersSince = undefined
@@ -98,7 +95,7 @@ export class SyncScheduler {
     this.request('periodic')
 
     // A wrong clock delays expiries, so this node must soon learn when it has been set.
-    const { memberlist, clock } = this.#parts
+    const { memberlist, clock } = this.parts
     for (const member of memberlist.neighbours()) {
       if (Math.abs(clockOffsetOf(member, clock)) > clockJitterMs) {
         this.request('clocks differ', member.peer)
@@ -107,16 +104,14 @@ export class SyncScheduler {
   }
 
   #nextNeighbour(): string | undefined {
-    const neighbours = this.#parts.memberlist
-      .neighbours()
-      .filter(({ status }) => status === 'alive')
+    const neighbours = this.parts.memberlist.neighbours().filter(({ status }) => status === 'alive')
     this.#neighbourTurn += 1
     return neighbours[this.#neighbourTurn % neighbours.length]?.peer
   }
 
   /** One peer is asked at a time, so that a new node gets each feed only once. */
   #beginNext(): void {
-    const { clock } = this.#parts
+    const { clock } = this.parts
     const now = clock.now()
     this.#cancelRetry()
 
@@ -136,7 +131,7 @@ export class SyncScheduler {
     if (this.#running.has(peer)) return true
 
     // A sync on a full link takes many seconds, and a dead member would keep its states meanwhile.
-    const { memberlist, detector } = this.#parts
+    const { memberlist, detector } = this.parts
     if (this.#isFar(peer) && detector.isAwaited(peer)) return false
 
     return [...this.#running].some(([other, beganAt]) => {
@@ -155,15 +150,15 @@ export class SyncScheduler {
   }
 
   #isFar(peer: string): boolean {
-    return this.#parts.memberlist.find(peer)?.health.link?.isNear === false
+    return this.parts.memberlist.find(peer)?.health.link?.isNear === false
   }
 
   async #run(peer: string, trigger: Trigger): Promise<void> {
     this.#waiting.delete(peer)
-    this.#running.set(peer, this.#parts.clock.now())
+    this.#running.set(peer, this.parts.clock.now())
 
     // A peer that does not respond is dead, or its next heartbeat leads to another sync.
-    await this.#parts.client.sync(peer, trigger)
+    await this.parts.client.sync(peer, trigger)
     this.#running.delete(peer)
     this.#beginNext()
   }

@@ -39,15 +39,11 @@ interface Sync {
 }
 
 export class SyncServer {
-  readonly #parts: ServerParts
-
-  constructor(parts: ServerParts) {
-    this.#parts = parts
-  }
+  constructor(private readonly parts: ServerParts) {}
 
   /** Takes a request. Each part of the response is made when the network is ready to send it. */
   respond(peer: string, data: Uint8Array, stage: Stage): Iterable<Uint8Array> {
-    const { memberlist, receiver, receipts } = this.#parts
+    const { memberlist, receiver, receipts } = this.parts
     const request = SyncRequest.decode(data)
     const asker = memberlist.getOrAdd(peer)
     if (request.heartbeat.peer === peer) {
@@ -64,7 +60,7 @@ export class SyncServer {
 
   /** The first request has a checksum for each channel, and a second one also those of buckets. */
   #compareLasting({ asker, request, lengths, passedOn }: Sync): LastingAnswer {
-    const { memberlist, exchange, digests, events } = this.#parts
+    const { memberlist, exchange, digests, events } = this.parts
     const { sums, buckets = [], isReturn } = request
     if (sums === undefined) return digests.answer(asker, request)
     digests.noteLaterRelease(asker)
@@ -89,14 +85,14 @@ export class SyncServer {
     const packed = (part: Uint8Array): Uint8Array =>
       sync.request.deflate === true ? compress(part) : part
 
-    this.#parts.gossip.signHead()
+    this.parts.gossip.signHead()
     yield SyncResponse.encode(this.#header(sync, lasting))
     for (const part of lasting.parts) yield packed(part)
     for (const message of this.#missingUpdates(sync)) yield packed(PassedOn.encode(message))
   }
 
   #header({ asker, request, stage }: Sync, lasting: LastingAnswer): Required<SyncResponse> {
-    const { memberlist, states, clock } = this.#parts
+    const { memberlist, states, clock } = this.parts
     const feeds = memberlist.all().map(({ feed }) => feed)
     const hasLeft = (peer: string): boolean => memberlist.find(peer)?.status === 'left'
     return {
@@ -114,7 +110,7 @@ export class SyncServer {
   }
 
   *#missingUpdates({ request, lengths, passedOn }: Sync): Generator<PassedOn> {
-    const { memberlist } = this.#parts
+    const { memberlist } = this.parts
     // Releases before 0.5 do not tell who is overdue, and cannot use evidence of life.
     const wantsEvidence = request.overdue === undefined ? new Set() : doubtedIn(request)
 
@@ -141,7 +137,7 @@ export class SyncServer {
   #evidenceAgeOf({ health, feed }: OtherMember): number | undefined {
     const isTrusted = health.status === 'alive' || health.returnsAt !== undefined
     if (!isTrusted || !feed.isComplete) return undefined
-    return Math.max(0, Math.ceil(this.#parts.clock.now() - health.heardAt))
+    return Math.max(0, Math.ceil(this.parts.clock.now() - health.heardAt))
   }
 }
 
