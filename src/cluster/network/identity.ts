@@ -2,7 +2,14 @@
  * The key with which a node signs, and the hardware address from which its entity ID can be
  * derived.
  */
-import { createPublicKey, generateKeyPairSync, sign, verify, type KeyObject } from 'node:crypto'
+import {
+  createPrivateKey,
+  createPublicKey,
+  generateKeyPairSync,
+  sign,
+  verify,
+  type KeyObject,
+} from 'node:crypto'
 import { publicKeyFromRaw } from '@libp2p/crypto/keys'
 import { peerIdFromPublicKey, peerIdFromString } from '@libp2p/peer-id'
 import { interfaceTable } from './interfaces.ts'
@@ -28,7 +35,7 @@ const publicKeysMax = 1000
  * the same signatures.
  */
 export function createIdentity(): Identity {
-  const { privateKey } = generateKeyPairSync('ed25519')
+  const privateKey = generatePrivateKey()
   const { d = '', x = '' } = privateKey.export({ format: 'jwk' })
   const key = Buffer.concat([Buffer.from(d, 'base64url'), Buffer.from(x, 'base64url')])
 
@@ -54,6 +61,18 @@ export function createIdentity(): Identity {
       }
     },
   }
+}
+
+/**
+ * Trap: a key object from `generateKeyPairSync` shares a lock with the job that generated it. If
+ * that job is garbage-collected during an export, Node.js 20 deadlocks. A parsed key has its own lock.
+ */
+export function generatePrivateKey(): KeyObject {
+  const { privateKey } = generateKeyPairSync('ed25519', {
+    privateKeyEncoding: { type: 'pkcs8', format: 'der' },
+    publicKeyEncoding: { type: 'spki', format: 'der' },
+  })
+  return createPrivateKey({ key: privateKey, type: 'pkcs8', format: 'der' })
 }
 
 function publicKeyIn(peerId: string): KeyObject {
