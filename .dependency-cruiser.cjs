@@ -65,10 +65,16 @@ module.exports = {
       ['storage', 'sip', 'reconciler', 'link', 'astdb', 'state'],
       ['problems', 'settings'],
     ),
+    ...layerRules('src/cli/setup', ['inspect', 'check', 'plan', 'verify', 'apply'], ['marks']),
     ...layerRules(
-      'src/cli/setup',
-      ['inspect', 'check', 'plan', 'verify', 'apply'],
-      ['marks', 'programs', 'wait'],
+      'src/cli',
+      ['files', 'configuration', 'import', 'daemon', 'demo', 'setup', 'join', 'commands'],
+      ['command', 'command-error', 'programs', 'systemctl', 'terminal', 'wait'],
+    ),
+    ...layerRules(
+      'src/control',
+      ['client', 'inspection', 'page', 'events', 'routes', 'metrics'],
+      ['schemas', 'text-file', 'token'],
     ),
     ...Object.entries(owners).map(([room, packages]) =>
       error(

@@ -7,7 +7,7 @@ import { parseRemoteNode } from '../control/client/remote.ts'
 import { invalid, LampfieldError, messageOf } from '../model/error.ts'
 import { CommandError } from './command-error.ts'
 import { changeCommands } from './commands/changes.ts'
-import type { Call, Command } from './commands/command.ts'
+import { command, commonFlags, type Call, type Command } from './command.ts'
 import { complete, completionScripts, isHarmless } from './commands/completion.ts'
 import { configCommands } from './commands/config.ts'
 import { Console } from './commands/console.ts'
@@ -37,14 +37,6 @@ const { version } = JSON.parse(
   readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
 ) as { readonly version: string }
 
-/** The flags that every command takes. */
-export const commonFlags = {
-  '--data-dir <directory>': 'the data directory of the node (LAMPFIELD_DATA_DIR)',
-  '--node <address>':
-    'query a node on another machine, at the address of its page: https://pbx2:8090',
-  '--token-file <file>': 'the file with the HTTP token of that node',
-}
-
 /** The flags of the settings in `[general]`. `--data-dir` is known to all commands. */
 const settingFlags = Object.fromEntries(
   rows
@@ -68,8 +60,9 @@ const queries: readonly Command[] = [
 
 /** All commands, in the order of the help. */
 export const commands: readonly Command[] = inHelpOrder([
-  {
+  command({
     usage: 'start',
+    scope: 'daemon',
     summary: 'Run a node in the foreground',
     help: 'Runs a node until Ctrl-C. Each setting comes from its flag, else from the environment (LAMPFIELD_CLUSTER and so on), else from the configuration file.',
     options: { ...configFlag, ...settingFlags, '--no-mdns': 'the same as --mdns no' },
@@ -79,9 +72,10 @@ export const commands: readonly Command[] = inHelpOrder([
       const { runNode } = await import('./daemon/start.ts')
       await runNode(options, terminal, version)
     },
-  },
-  {
+  }),
+  command({
     usage: 'demo',
+    scope: 'daemon',
     summary: 'Show a crash and a partition on three nodes',
     help: 'Shows three nodes on this machine that discover each other, replicate a state, and recover from a crash and a network partition. It leaves nothing behind.',
     options: {
@@ -89,7 +83,7 @@ export const commands: readonly Command[] = inHelpOrder([
         'keep them running with a simulated office and their pages, until Ctrl-C. Keys partition, heal, kill and restart a server',
     },
     async run({ options, terminal }) {
-      if (options['web'] !== undefined) {
+      if (options.web) {
         const { runWebDemo } = await import('./demo/web.ts')
         return runWebDemo(terminal)
       }
@@ -97,47 +91,49 @@ export const commands: readonly Command[] = inHelpOrder([
       const { runStory } = await import('./demo/story.ts')
       return runStory(terminal)
     },
-  },
+  }),
   ...queries,
   ...configCommands,
   ...installationCommands,
-  {
+  command({
     usage: 'console [line]',
     summary: 'Open an Asterisk-style console (also -rx)',
     help: 'Opens a console that understands the commands of Asterisk, or runs one line of it. -rx does the same as in Asterisk.',
     examples: ['console', '-rx "core show hints"', '-rx "devstate change Custom:mystate INUSE"'],
     async run({ args: [line], options, terminal, client }) {
       const where = Object.entries({
-        '--data-dir': options['dataDir'],
-        '--node': options['node'],
-        '--token-file': options['tokenFile'],
+        '--data-dir': options.dataDir,
+        '--node': options.node,
+        '--token-file': options.tokenFile,
       }).flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]))
       const console = new Console(terminal, client, queries, (words) =>
         run([...words, ...where], terminal),
       )
       return (await (line === undefined ? console.interact() : console.execute(line))) === 0
     },
-  },
-  {
+  }),
+  command({
     usage: 'completion <shell>',
+    scope: 'local',
     summary: 'Print a completion script for a shell',
     help: 'Prints a script that completes commands and device names in bash, zsh or fish.',
     examples: ['completion bash > /etc/bash_completion.d/lampfield'],
-    async run({ args: [shell = ''], terminal }) {
+    async run({ args: [shell], terminal }) {
       const script = completionScripts[shell]
       if (script === undefined) {
         throw invalid(`"${shell}" is unknown: use ${Object.keys(completionScripts).join(', ')}`)
       }
       terminal.stdout.write(`${script}\n`)
     },
-  },
-  {
+  }),
+  command({
     usage: 'manual',
+    scope: 'local',
     summary: 'Print the man page',
     help: 'Prints the manual page of all commands.',
     examples: ['manual | man -l -'],
     run: async ({ terminal }) => void terminal.stdout.write(manualPage(commands, version)),
-  },
+  }),
 ])
 
 /**
@@ -157,40 +153,8 @@ const otherVerbs = {
 export async function run(args: readonly string[], terminal: Terminal): Promise<number> {
   let isSuccess = true
   const parser = createParser(terminal, async (command, parsed) => {
-    const options = parsed.optsWithGlobals<Record<string, string | undefined>>()
-    const configuration = readConfiguration(
-      { dataDir: options['dataDir'], config: options['config'] },
-      terminal.env,
-    )
-    const onWait = (what: string): void => {
-      terminal.stderr.write(`the node has just started, and waits for ${what}\n`)
-    }
-    const call: Call = {
-      args: parsed.args,
-      options,
-      terminal,
-      // Only commands that ask the node need its directory.
-      get client() {
-        if (options['node'] !== undefined) {
-          return new ControlClient(
-            '',
-            parseRemoteNode(options['node'], options['tokenFile']),
-            onWait,
-          )
-        }
-        const { dataDir } = configuration.settings.general
-        if (dataDir) return new ControlClient(dataDir, undefined, onWait)
-        throw faultsError(configuration)
-      },
-    }
-    const isLocal = !queries.includes(command) && !/^(console|complete) /.test(command.usage)
-    if (isLocal && options['node'] !== undefined) {
-      throw invalid(`"${command.usage}" works on this machine only: leave out --node`)
-    }
-    // Node.js has no unix sockets in files there, so the daemon could not open its control socket.
-    if (process.platform === 'win32' && ['start', 'demo'].includes(command.usage)) {
-      throw new CommandError('the daemon does not run on Windows: use WSL')
-    }
+    const call = callOf(parsed, terminal)
+    assertInScope(command, call)
     isSuccess = (await command.run(call)) !== false
   })
   try {
@@ -215,6 +179,39 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
     }
     await delayRestart()
     return 1
+  }
+}
+
+function callOf(parsed: Parser, terminal: Terminal): Call {
+  const options = parsed.optsWithGlobals<Call<{ config?: string }>['options']>()
+  const { node, tokenFile, dataDir, config } = options
+  const configuration = readConfiguration({ dataDir, config }, terminal.env)
+  const onWait = (what: string): void => {
+    terminal.stderr.write(`the node has just started, and waits for ${what}\n`)
+  }
+
+  return {
+    args: parsed.args,
+    options,
+    terminal,
+    // Only commands that ask the node need its directory.
+    get client() {
+      if (node !== undefined) return new ControlClient('', parseRemoteNode(node, tokenFile), onWait)
+
+      const directory = configuration.settings.general.dataDir
+      if (directory) return new ControlClient(directory, undefined, onWait)
+      throw faultsError(configuration)
+    },
+  }
+}
+
+function assertInScope({ usage, scope }: Command, { options }: Call): void {
+  if (scope !== undefined && options.node !== undefined) {
+    throw invalid(`"${usage}" works on this machine only: leave out --node`)
+  }
+  // Node.js has no unix sockets in files there, so the daemon could not open its control socket.
+  if (scope === 'daemon' && process.platform === 'win32') {
+    throw new CommandError('the daemon does not run on Windows: use WSL')
   }
 }
 
@@ -280,20 +277,21 @@ function placeOf(program: Parser, usage: string): { parent: Parser; own: string 
 }
 
 /** The Debian package calls it. */
-const packageCommand: Command = {
+const packageCommand = command({
   usage: 'package-files',
+  scope: 'local',
   summary: 'Write the files of the Debian package',
   help: 'Writes the files of the Debian package that depend on this machine.',
   options: { '--first': 'also the configuration, unless there is one' },
-  run: async ({ options }) => writePackageFiles(options['first'] !== undefined),
-}
+  run: async ({ options }) => writePackageFiles(options.first === true),
+})
 
 /** Completion scripts call it. */
-const completeCommand: Command = {
+const completeCommand = command({
   usage: 'complete <line>',
   summary: 'Complete a command line',
   help: 'Prints the completions of a command line.',
-  async run({ args: [line = ''], terminal, client }) {
+  async run({ args: [line], terminal, client }) {
     const words = line.split(/\s+/).slice(1)
     const directory = words[words.indexOf('--data-dir') + 1]
     const found = await complete(
@@ -308,4 +306,4 @@ const completeCommand: Command = {
         .join(''),
     )
   },
-}
+})

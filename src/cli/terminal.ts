@@ -1,4 +1,5 @@
 /** Input and output of commands: colours, tables, and text that is safe to print. */
+import { createInterface } from 'node:readline'
 import { styleText } from 'node:util'
 import { builtInChannel } from '../model/built-in-channels.ts'
 
@@ -114,4 +115,27 @@ export const counted = (count: number, noun: string): string =>
 /** Prints a warning. The command goes on, and its standard output and exit code stay the same. */
 export function warn({ stderr }: Terminal, message: string): void {
   stderr.write(`lampfield: warning: ${message}\n`)
+}
+
+/** Asks yes-or-no questions. They share one reader, because piped answers arrive all at once. */
+export async function withPrompt<Result>(
+  input: Terminal['stdin'],
+  output: Output,
+  dialog: (ask: (question: string) => Promise<'yes' | 'no' | 'end-of-input'>) => Promise<Result>,
+): Promise<Result> {
+  const reader = createInterface({ input })
+  const lines = reader[Symbol.asyncIterator]()
+  // A reader would wait for an end that has already passed.
+  if (!input.readable) reader.close()
+
+  try {
+    return await dialog(async (question) => {
+      output.write(`${question} [y/n] `)
+      const line = await lines.next()
+      if (line.done === true) return 'end-of-input'
+      return /^y(es)?$/i.test(line.value.trim()) ? 'yes' : 'no'
+    })
+  } finally {
+    reader.close()
+  }
 }

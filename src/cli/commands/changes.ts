@@ -12,7 +12,7 @@ import {
   valueText,
   type Output,
 } from '../terminal.ts'
-import { query, type Command } from './command.ts'
+import { command, query, type Command } from '../command.ts'
 import { durationMs } from './duration.ts'
 
 const channelChoices = `${builtInNames.slice(0, -1).join(', ')} or ${builtInNames.at(-1)}`
@@ -32,7 +32,7 @@ export const changeCommands: readonly Command[] = [
       'explain 100@default',
       'explain desk/104',
     ],
-    async request(client, [name = ''], { channel: chosen, since }) {
+    async request({ client, args: [name], options: { channel: chosen, since } }) {
       const channel = chosen ?? (await channelOf(name, client))
       // Only the node knows the spellings of a device, so it corrects them.
       const key = builtInChannel(channel)?.parseKey(name, () => true) ?? name
@@ -64,7 +64,7 @@ export const changeCommands: readonly Command[] = [
       return [...history, now, ...(entries.length === 0 ? [] : [reports])].join('\n')
     },
   }),
-  {
+  command({
     usage: 'watch [pattern]',
     summary: 'Print state changes as they happen',
     help: 'Shows changes of the cluster state as they happen. When the node stops, it waits until the node is back.',
@@ -90,12 +90,12 @@ export const changeCommands: readonly Command[] = [
         onConnection,
       )) {
         if (event.type === 'change') {
-          stdout.write(`${json === undefined ? eventText(event, stdout) : JSON.stringify(event)}\n`)
+          stdout.write(`${json ? JSON.stringify(event) : eventText(event, stdout)}\n`)
         }
         if (event.type === 'reset') stderr.write('changes may be missing here\n')
       }
     },
-  },
+  }),
 ]
 
 /**

@@ -1,6 +1,7 @@
 /** Completes commands, flags and names in a shell. */
 import type { ControlClient } from '../../control/client/client.ts'
 import { deviceStates } from '../../model/device-state.ts'
+import { commonFlags } from '../command.ts'
 
 /**
  * A command as completion sees it: `devstate change <device> <state>`, with flags such as
@@ -20,12 +21,7 @@ export async function complete(
   const partial = words.at(-1) ?? ''
   const found: string[] = []
   for (const { usage, options = {} } of commands) {
-    const flags = [
-      '--data-dir <directory>',
-      '--node <address>',
-      '--token-file <file>',
-      ...Object.keys(options),
-    ]
+    const flags = Object.keys({ ...commonFlags, ...options })
     const isValue = (at: number): boolean =>
       flags.some((flag) => flag.startsWith(`${words[at - 1]} <`))
     const before = words.slice(0, -1).filter((word, at) => !word.startsWith('-') && !isValue(at))

@@ -8,18 +8,20 @@ import {
 } from '../configuration/configuration.ts'
 import { startFaults } from '../daemon/start-checks.ts'
 import { paint } from '../terminal.ts'
-import type { Command } from './command.ts'
+import { command, type Command } from '../command.ts'
 
 export const configCommands: readonly Command[] = [
-  {
+  command({
     usage: 'config sample',
+    scope: 'local',
     summary: 'Print a sample configuration file',
     help: 'Prints a configuration file with all settings, their meaning and their defaults.',
     examples: ['config sample > lampfield.conf'],
     run: async ({ terminal }) => void terminal.stdout.write(sampleConf()),
-  },
-  {
+  }),
+  command({
     usage: 'config check [file]',
+    scope: 'local',
     summary: 'Check a configuration file for errors',
     help: 'Reports the errors in a configuration file, and exits with 1 if there are any. They include what a start on this machine would refuse or switch off. It prints 20 and counts the others; --json has all. It also reads an old ais.conf or res_corosync.conf.',
     options: { '--json': 'print JSON' },
@@ -47,5 +49,5 @@ export const configCommands: readonly Command[] = [
       )
       return faults.length === 0
     },
-  },
+  }),
 ]

@@ -3,7 +3,7 @@ import type { ControlClient } from '../../control/client/client.ts'
 import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
 import { parseDeviceState } from '../../model/device-state.ts'
 import { paint, table, timeText, warn } from '../terminal.ts'
-import { query, type Command } from './command.ts'
+import { command, query, type Command } from '../command.ts'
 import { forOption, ttlOf } from './duration.ts'
 
 export const deviceCommands: readonly Command[] = [
@@ -15,7 +15,7 @@ export const deviceCommands: readonly Command[] = [
       '--server <name>': 'what this server reports. If it is dead: what it reported last',
     },
     examples: ["devices 'PJSIP/*'", 'devices --server lyon'],
-    request: (client, [pattern], { server }) =>
+    request: ({ client, args: [pattern], options: { server } }) =>
       server === undefined ? client.deviceStates(pattern) : reportedBy(server, pattern, client),
     show(devices: readonly ReportedDevice[], output) {
       const [first] = devices
@@ -42,7 +42,7 @@ export const deviceCommands: readonly Command[] = [
     summary: 'Print the state of a device',
     help: 'Prints the cluster state of a device. It is INVALID if no live server reports the device.',
     examples: ['get Custom:mystate'],
-    request: (client, [device = '']) => client.deviceState(device),
+    request: ({ client, args: [device] }) => client.deviceState(device),
     show: ({ state }, output) => paint(output, state),
   }),
   query({
@@ -50,7 +50,7 @@ export const deviceCommands: readonly Command[] = [
     summary: 'List the servers where a phone is reachable',
     help: 'Prints the servers where a phone can be reached now, the best one first. Exits with 1 if there is none. A dialplan asks the same over HTTP.',
     examples: ['where PJSIP/alice'],
-    request: (client, [device = '']) => client.where(device),
+    request: ({ client, args: [device] }) => client.where(device),
     show: (places, output) =>
       places.length === 0
         ? 'no live server can reach this device'
@@ -62,13 +62,13 @@ export const deviceCommands: readonly Command[] = [
           }),
     isSuccess: (places) => places.length > 0,
   }),
-  {
+  command({
     usage: 'set <device> <state>',
     summary: 'Set the state of a device',
     help: 'Sets the state that this server reports for a device. A Custom: state is saved on disk.',
     options: forOption,
     examples: ['set Custom:mystate INUSE', 'set Custom:backup INUSE --for 30s'],
-    async run({ client, args: [device = '', state = ''], options, terminal }) {
+    async run({ client, args: [device, state], options, terminal }) {
       await client.setDeviceState(device, parseDeviceState(state), ttlOf(options))
 
       const hasProvider = /[:/]/.test(device)
@@ -76,13 +76,13 @@ export const deviceCommands: readonly Command[] = [
         warn(terminal, `no hint of Asterisk can show ${device}: did you mean Custom:${device}?`)
       }
     },
-  },
-  {
+  }),
+  command({
     usage: 'unset <device>',
     summary: 'Withdraw the state of a device',
     help: 'Withdraws the state that this server reports for a device. States of other servers stay, unless the device is under "latest": then its state is deleted on all servers.',
     examples: ['unset Custom:mystate'],
-    async run({ client, args: [device = ''], terminal }) {
+    async run({ client, args: [device], terminal }) {
       // Only a lasting value has an author. A node need not subscribe to devices.
       const { setBy } = await client
         .explain('device_state', device)
@@ -91,12 +91,12 @@ export const deviceCommands: readonly Command[] = [
         terminal.stderr.write(`this server does not report ${device}\n`)
       } else if (setBy !== undefined) terminal.stdout.write(`deleted ${device} on all servers\n`)
     },
-  },
+  }),
   query({
     usage: 'hints',
     summary: 'List hints and their states',
     help: 'Lists extensions with their devices, and what phones show for them.',
-    request: (client) => client.hints(),
+    request: ({ client }) => client.hints(),
     show: (hints, output) =>
       hints.length === 0
         ? 'there are no hints: "lampfield config sample" shows how to write them'

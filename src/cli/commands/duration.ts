@@ -1,7 +1,7 @@
 /** Reads the durations that people type. */
 import { invalid } from '../../model/error.ts'
 import { ttlMaxMs } from '../../model/crdt/version.ts'
-import type { Call } from './command.ts'
+import type { OptionsOf } from '../command.ts'
 
 const unitMs = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 
@@ -32,5 +32,5 @@ export const forOption = {
   '--for <duration>': 'let it expire after this time, such as 30s or 1h30m, unless it is set again',
 }
 
-export const ttlOf = ({ for: duration }: Call['options']): number | undefined =>
+export const ttlOf = ({ for: duration }: OptionsOf<keyof typeof forOption>): number | undefined =>
   duration === undefined ? undefined : lifetimeMs(duration)

@@ -7,7 +7,7 @@ import { conditionKinds, sentencesOf, type Condition } from '../../model/conditi
 import { wholeNumber } from '../configuration/settings.ts'
 import { asteriskStatus, setupAdvice } from '../setup/status.ts'
 import { paint, table } from '../terminal.ts'
-import { query, type Call, type Command } from './command.ts'
+import { query, type Call, type Command } from '../command.ts'
 
 export const healthCommands: readonly Command[] = [
   query({
@@ -16,7 +16,8 @@ export const healthCommands: readonly Command[] = [
     help: 'Compares the cluster state with all other servers. Exits with 1 if one of them differs, is dead or does not answer, or if there is an alarm.',
     options: { '--others <number>': 'also exit with 1 unless this many other servers agree' },
     examples: ['check --others 2'],
-    async request(client, _, options, env) {
+    async request(call) {
+      const { client, options } = call
       const { others = '0' } = options
       const [report, node, bridge] = await Promise.all([
         client.check(),
@@ -29,7 +30,7 @@ export const healthCommands: readonly Command[] = [
         agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
       // The report of a node up to release 0.7 lacks the problems of its Asterisk.
       const faults = [...node.problems, ...missing]
-      const setup = await setupConditions(node, bridge, options, env)
+      const setup = await setupConditions(node, bridge, call)
       return {
         ...report,
         notes: [...report.notes, ...sentencesOf(setup)],
@@ -60,7 +61,8 @@ export const healthCommands: readonly Command[] = [
     summary: 'Measure the latency to each server',
     help: 'Measures how long a change takes to each connected server. It changes a Custom:lampfield-bench- device of this node, which is gone afterwards.',
     options: { '--changes <number>': 'how many changes (default: 20)' },
-    request: (client, _, { changes = '20' }) => client.roundTrips(wholeNumber(changes, 1, 1000)),
+    request: ({ client, options: { changes = '20' } }) =>
+      client.roundTrips(wholeNumber(changes, 1, 1000)),
     show: ({ changes, members }, output) =>
       members.length === 0
         ? 'no other server is connected'
@@ -79,7 +81,7 @@ export const healthCommands: readonly Command[] = [
     usage: 'settings',
     summary: 'List the settings of the running node',
     help: 'Lists the settings of the running node, and where each one comes from.',
-    request: (client) => client.settings(),
+    request: ({ client }) => client.settings(),
     show: (settings, output) =>
       table(output, settings, {
         SETTING: ({ name }) => name,
@@ -91,7 +93,7 @@ export const healthCommands: readonly Command[] = [
     usage: 'asterisk status',
     summary: 'Show the link to Asterisk',
     help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also reports causes in the configuration of Asterisk.',
-    request: (client, _, options, env) => asteriskStatus(client, options, env),
+    request: ({ client, options, terminal }) => asteriskStatus(client, options, terminal.env),
     show: ({ problems, ...status }, output) =>
       [
         ...Object.entries(status).map(
@@ -113,11 +115,10 @@ export function bridgeStatus(client: ControlClient): Promise<BridgeStatus | unde
 export async function setupConditions(
   { entity, name }: NodeInfo,
   bridge: BridgeStatus | undefined,
-  options: Call['options'],
-  env: NodeJS.ProcessEnv,
+  { options, terminal }: Call,
 ): Promise<Condition[]> {
   const { severity } = conditionKinds.setup
-  const messages = await setupAdvice(bridge, options, env)
+  const messages = await setupAdvice(bridge, options, terminal.env)
   return messages.map((message) => ({
     kind: 'setup',
     subject: '',

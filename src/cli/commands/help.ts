@@ -1,5 +1,5 @@
 /** The layout of `lampfield --help`. */
-import type { Command } from './command.ts'
+import type { Command } from '../command.ts'
 
 /** The first word of each command, by task. */
 const groups: Readonly<Record<string, readonly string[]>> = {

@@ -9,15 +9,16 @@ import { bridgeSettings } from '../configuration/settings.ts'
 import { systemdUnit } from '../daemon/systemd.ts'
 import { invite, join } from '../join/join.ts'
 import { setUpAsterisk } from '../setup/setup.ts'
-import type { Command } from './command.ts'
+import { command, type Command } from '../command.ts'
 
 export const configFlag = {
   '--config <file>': `the configuration file (default: ${systemConfFile}, if it exists)`,
 }
 
 export const installationCommands: readonly Command[] = [
-  {
+  command({
     usage: 'invite',
+    scope: 'local',
     summary: 'Print an invitation for other servers',
     help: 'Prints the invitation with which other servers join this cluster. It contains the cluster key. If there is no key yet, it generates one and restarts the node.',
     options: {
@@ -28,21 +29,23 @@ export const installationCommands: readonly Command[] = [
     },
     examples: ['invite', 'invite --address pbx1.example.com'],
     run: invite,
-  },
-  {
+  }),
+  command({
     usage: 'join [line...]',
+    scope: 'local',
     summary: 'Join a cluster with an invitation',
     help: 'Joins a cluster with the invitation that "lampfield invite" printed. Without an argument it reads the invitation from standard input, where other users cannot see it. It writes the key and the settings, restarts the node, and exits with 1 if it reaches no other server.',
     options: { ...configFlag, '--yes': 'do not ask before leaving a cluster that has another key' },
     examples: ['join', 'join < invitation.txt'],
     run: join,
-  },
-  {
+  }),
+  command({
     usage: 'keygen <file>',
+    scope: 'local',
     summary: 'Generate a cluster key',
     help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do this automatically.',
     examples: ['keygen /etc/lampfield/cluster.key'],
-    async run({ args: [file = ''], terminal }) {
+    async run({ args: [file], terminal }) {
       // Its nodes could not connect any more.
       if (existsSync(file)) {
         throw new CommandError(
@@ -60,9 +63,10 @@ export const installationCommands: readonly Command[] = [
       }
       terminal.stdout.write(`${resolve(file)} has a new cluster key\n`)
     },
-  },
-  {
+  }),
+  command({
     usage: 'asterisk setup',
+    scope: 'local',
     summary: 'Connect the local Asterisk to this node',
     help: 'Connects the Asterisk on this machine with its node, and reports whether hints are shared. If states do not flow, it restores all files. It can run again at any time.',
     options: {
@@ -72,9 +76,10 @@ export const installationCommands: readonly Command[] = [
       '--undo': 'restore the previous state',
     },
     run: setUpAsterisk,
-  },
-  {
+  }),
+  command({
     usage: 'asterisk config',
+    scope: 'local',
     summary: 'Print the sections for pjsip.conf',
     help: 'Prints the part of pjsip.conf that connects the Asterisk on this machine with its node.',
     options: configFlag,
@@ -84,9 +89,10 @@ export const installationCommands: readonly Command[] = [
       if (configuration.faults.length > 0) throw faultsError(configuration)
       terminal.stdout.write(pjsipConf(bridgeSettings(configuration.settings)))
     },
-  },
-  {
+  }),
+  command({
     usage: 'systemd',
+    scope: 'local',
     summary: 'Print a systemd unit',
     help: 'Prints a systemd unit that runs the daemon as a service.',
     options: { ...configFlag, '--user <name>': 'the user of the service (default: lampfield)' },
@@ -95,5 +101,5 @@ export const installationCommands: readonly Command[] = [
       void terminal.stdout.write(
         systemdUnit(user, config === undefined ? undefined : resolve(config)),
       ),
-  },
+  }),
 ]

@@ -2,13 +2,13 @@
 import { messagesMax, parseMailbox } from '../../model/mailbox.ts'
 import { wholeNumber } from '../configuration/settings.ts'
 import { table } from '../terminal.ts'
-import { alias, query, type Command } from './command.ts'
+import { alias, command, query, type Command } from '../command.ts'
 
 const listMailboxes = query({
   usage: 'mailboxes',
   summary: 'List mailboxes and their message counts',
   help: 'Lists the message counts (MWI) of all mailboxes.',
-  request: (client) => client.mailboxes(),
+  request: ({ client }) => client.mailboxes(),
   show: (mailboxes, output) =>
     mailboxes.length === 0
       ? 'no server reports a mailbox'
@@ -27,7 +27,7 @@ export const mailboxCommands: readonly Command[] = [
     summary: 'Print the message counts of a mailbox',
     help: 'Prints the message counts of a mailbox. Exits with 1 if no live server reports it.',
     examples: ['mwi get 100@default'],
-    request: async (client, [mailbox = '']) =>
+    request: async ({ client, args: [mailbox] }) =>
       (await client.mailbox(parseMailbox(mailbox))) ?? null,
     show: (found) =>
       found === null
@@ -35,26 +35,26 @@ export const mailboxCommands: readonly Command[] = [
         : `${found.new_messages} new, ${found.old_messages} old`,
     isSuccess: (found) => found !== null,
   }),
-  {
+  command({
     usage: 'mwi set <mailbox> <new> [old]',
     summary: 'Set the message counts of a mailbox',
     help: 'Sets the numbers of new and old messages that this server reports for a mailbox.',
     examples: ['mwi set 100@default 2 1', 'mwi set 100@default 0'],
-    run: ({ client, args: [mailbox = '', newMessages = '', oldMessages = '0'] }) =>
+    run: ({ client, args: [mailbox, newMessages, oldMessages = '0'] }) =>
       client.setMailbox(parseMailbox(mailbox), {
         newMessages: wholeNumber(newMessages, 0, messagesMax),
         oldMessages: wholeNumber(oldMessages, 0, messagesMax),
       }),
-  },
-  {
+  }),
+  command({
     usage: 'mwi unset <mailbox>',
     summary: 'Delete the message counts of a mailbox',
     help: 'Deletes the message counts of a mailbox on all servers, whichever server reported them.',
     examples: ['mwi unset 100@default'],
-    async run({ client, args: [mailbox = ''], terminal }) {
+    async run({ client, args: [mailbox], terminal }) {
       const name = parseMailbox(mailbox)
       if (await client.unsetMailbox(name)) terminal.stdout.write(`deleted ${name} on all servers\n`)
       else terminal.stderr.write(`no server reports ${name}\n`)
     },
-  },
+  }),
 ]

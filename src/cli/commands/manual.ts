@@ -1,5 +1,5 @@
 /** Writes the manual page from the tables of commands and settings. */
-import type { Command } from './command.ts'
+import type { Command } from '../command.ts'
 import { systemConfFile } from '../configuration/configuration.ts'
 
 /** The manual page, in the language of man(7). */

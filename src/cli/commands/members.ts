@@ -2,14 +2,14 @@
 import { ifUnsubscribed } from '../../control/client/fallbacks.ts'
 import type { Member } from '../../control/schemas.ts'
 import { durationText, paint, table, type Output } from '../terminal.ts'
-import { query, type Command } from './command.ts'
+import { command, query, type Command } from '../command.ts'
 
 export const memberCommands: readonly Command[] = [
   query({
     usage: 'members',
     summary: 'List the servers of the cluster',
     help: 'Lists the servers of the cluster, as this node sees them.',
-    request: (client) => client.members(),
+    request: ({ client }) => client.members(),
     async show(members, output, client) {
       const { keyed, cluster } = await client.node()
       const listing = table(output, members, {
@@ -50,7 +50,7 @@ export const memberCommands: readonly Command[] = [
     usage: 'channels',
     summary: 'List the event channels',
     help: 'Lists the event channels of this node, with the number of servers that publish and subscribe to them.',
-    request: (client) => client.channels(),
+    request: ({ client }) => client.channels(),
     show: (channels, output) =>
       table(output, channels, {
         CHANNEL: ({ channel }) => channel,
@@ -62,12 +62,12 @@ export const memberCommands: readonly Command[] = [
         SUBSCRIBERS: ({ subscribers }) => subscribers,
       }),
   }),
-  {
+  command({
     usage: 'forget <server>',
     summary: 'Remove a decommissioned server',
     help: 'Removes a decommissioned server from the member lists of all servers. It also deletes the mailboxes that only this server reported. If it returns, it joins as before.',
     examples: ['forget pbx3'],
-    async run({ client, args: [server = ''], terminal }) {
+    async run({ client, args: [server], terminal }) {
       // A node need not subscribe to mailboxes.
       const mailboxes = async (): Promise<string[]> =>
         (await client.mailboxes().catch(ifUnsubscribed([]))).map(({ name }) => name)
@@ -84,7 +84,7 @@ export const memberCommands: readonly Command[] = [
       }
       return true
     },
-  },
+  }),
 ]
 
 /** A server that has heard no other one may be the only one, which is no fault. */

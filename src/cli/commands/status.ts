@@ -1,10 +1,9 @@
 /** `lampfield status`: the cluster on one screen, as one node sees it. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
-import type { ControlClient } from '../../control/client/client.ts'
 import type { Member } from '../../control/schemas.ts'
 import { sentencesOf, type Condition } from '../../model/condition.ts'
 import { counted, durationText, paint, type Output } from '../terminal.ts'
-import { query, type Call, type Command } from './command.ts'
+import { query, type Call, type Command } from '../command.ts'
 import { conditionsOf07 } from './compat-0.7.ts'
 import { bridgeStatus, setupConditions } from './health.ts'
 
@@ -40,12 +39,8 @@ export const statusCommand: Command = query({
   isSuccess: ({ healthy }) => healthy,
 })
 
-async function readStatus(
-  client: ControlClient,
-  _: unknown,
-  options: Call['options'],
-  env: NodeJS.ProcessEnv,
-): Promise<Status> {
+async function readStatus(call: Call): Promise<Status> {
+  const { client } = call
   const node = await client.node()
   const [members, channels, bridge] = await Promise.all([
     client.members(),
@@ -67,7 +62,7 @@ async function readStatus(
 
   const conditions = [
     ...(node.conditions ?? conditionsOf07(node, members)),
-    ...(await setupConditions(node, bridge, options, env)),
+    ...(await setupConditions(node, bridge, call)),
   ]
   const notes = sentencesOf(conditions.filter(({ severity }) => severity === 'note'))
   const alarms = sentencesOf(conditions.filter(({ severity }) => severity !== 'note'))

@@ -7,7 +7,7 @@ import { csvOf } from '../import/csv.ts'
 import { familyHint, readImportFile } from '../import/import-file.ts'
 import type { Columns } from '../import/phone-book.ts'
 import { counted, expiryColumn, table, warn, type Output, type Terminal } from '../terminal.ts'
-import { alias, query, type Call, type Command } from './command.ts'
+import { alias, command, query, type Call, type Command } from '../command.ts'
 import { forOption, ttlOf } from './duration.ts'
 
 const listValues = query({
@@ -15,7 +15,7 @@ const listValues = query({
   summary: 'List shared values',
   help: 'Lists the shared values: strings that all servers store for their dialplans.',
   examples: ['db show desk'],
-  request: (client, [family]) => client.values(family),
+  request: ({ client, args: [family] }) => client.values(family),
   show: (values, output) =>
     values.length === 0
       ? 'there is no such value'
@@ -29,7 +29,7 @@ const listValues = query({
 export const valueCommands: readonly Command[] = [
   listValues,
   alias('db list [family]', listValues),
-  {
+  command({
     usage: 'db get <family> <key>',
     summary: 'Print a shared value',
     help: 'Prints a shared value. Exits with 1 if there is no such key.',
@@ -40,17 +40,17 @@ export const valueCommands: readonly Command[] = [
       else stdout.write(`${found.value}\n`)
       return found !== undefined
     },
-  },
-  {
+  }),
+  command({
     usage: 'db put <family> <key> <value>',
     summary: 'Set a shared value',
     help: 'Sets a shared value on all servers. It stays until it is changed, even if this server stops or crashes.',
     options: forOption,
     examples: ['db put desk 104 5001'],
-    run: ({ client, args: [family, key, value = ''], options }) =>
+    run: ({ client, args: [family, key, value], options }) =>
       client.putValue(`${family}/${key}`, value, ttlOf(options)),
-  },
-  {
+  }),
+  command({
     usage: 'db del <family> <key>',
     summary: 'Delete a shared value',
     help: 'Deletes a shared value on all servers.',
@@ -60,22 +60,22 @@ export const valueCommands: readonly Command[] = [
         terminal.stderr.write(`there is no key ${args.join('/')}\n`)
       }
     },
-  },
-  {
+  }),
+  command({
     usage: 'db deltree <family> [keytree]',
     summary: 'Delete a family of shared values',
     help: 'Deletes all shared values of a family on all servers. Exits with 1 if there is none.',
     examples: ['db deltree desk', 'db deltree AMPUSER 104'],
     run: ({ client, args, terminal }) => deleteFamily(client, args.join('/'), terminal),
-  },
-  {
+  }),
+  command({
     usage: 'db export [family]',
     summary: 'Print shared values as CSV',
     help: 'Prints the shared values as CSV, for a backup or a spreadsheet.',
     examples: ['db export > values.csv'],
     run: exportValues,
-  },
-  {
+  }),
+  command({
     usage: 'db import <file> [family]',
     summary: 'Import shared values from a file',
     help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The family selects keys, or is added to them if none has one. For the phone book of another system, choose its columns by heading or position. The file - is standard input. Without --replace, other keys stay as they are.',
@@ -93,12 +93,23 @@ export const valueCommands: readonly Command[] = [
       'db import phonebook.csv cidname --number-columns 2 --name-columns 1',
     ],
     run: importValues,
-  },
+  }),
 ]
+
+type ImportOptions = Readonly<{
+  replace?: true
+  encoding?: string
+  numberColumns?: string
+  nameColumns?: string
+}>
 
 const valuesPerProgressLine = 10_000
 
-async function exportValues({ client, args: [family], terminal }: Call): Promise<void> {
+async function exportValues({
+  client,
+  args: [family],
+  terminal,
+}: Call<unknown, [family?: string]>): Promise<void> {
   const values = await client.values(family)
   terminal.stdout.write(csvOf(values))
   if (family === undefined || values.length > 0) return
@@ -113,12 +124,12 @@ async function exportValues({ client, args: [family], terminal }: Call): Promise
 
 async function importValues({
   client,
-  args: [path = '', family],
+  args: [path, family],
   options,
   terminal,
-}: Call): Promise<void> {
+}: Call<ImportOptions, [path: string, family?: string]>): Promise<void> {
   const { stdout, stderr } = terminal
-  const replaces = options['replace'] !== undefined
+  const replaces = options.replace === true
   if (replaces && family === undefined) {
     throw invalid('--replace needs a family, as in "lampfield db import --replace FILE cidname"')
   }
@@ -128,7 +139,7 @@ async function importValues({
     {
       family,
       replaces,
-      encoding: options['encoding'],
+      encoding: options.encoding,
       columns: chosenColumns(family, options),
       phoneBookCommand: phoneBookCommand(path, family, options),
     },
@@ -159,7 +170,7 @@ async function importValues({
   }
 }
 
-function chosenColumns(family: string | undefined, options: Call['options']): Columns | undefined {
+function chosenColumns(family: string | undefined, options: ImportOptions): Columns | undefined {
   const { numberColumns: numbers, nameColumns: names } = options
   if (numbers === undefined && names === undefined) return undefined
   if (numbers && names && family) return { numbers, names }
@@ -171,7 +182,7 @@ function chosenColumns(family: string | undefined, options: Call['options']): Co
 function phoneBookCommand(
   path: string,
   family: string | undefined,
-  options: Call['options'],
+  options: ImportOptions,
 ): string {
   const columns = { numberColumns: 'COLUMNS', nameColumns: 'COLUMNS' }
   const flags = Object.entries({ ...options, ...columns }).flatMap(([name, value]) => {

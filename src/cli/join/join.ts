@@ -1,29 +1,30 @@
 /** The commands `invite` and `join`, which give all servers of a cluster one key. */
-import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { networkInterfaces } from 'node:os'
 import { dirname, resolve } from 'node:path'
-import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
-import { isDeepStrictEqual, promisify } from 'node:util'
+import { isDeepStrictEqual } from 'node:util'
 import { hostOf, isLoopback, parsePeer, peerText } from '../../cluster/network/address.ts'
-import { isBug } from '../../cluster/telemetry.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import { ifUnreachable } from '../../control/client/fallbacks.ts'
 import type { Member } from '../../control/schemas.ts'
-import { invalid, LampfieldError } from '../../model/error.ts'
+import { invalid } from '../../model/error.ts'
 import { readClusterKeys } from '../configuration/cluster-key.ts'
-import type { Call } from '../commands/command.ts'
+import type { Call } from '../command.ts'
 import {
   configurationFile,
   faultsError,
   readConfiguration,
   systemConfFile,
 } from '../configuration/configuration.ts'
-import { warn, type Terminal } from '../terminal.ts'
+import { controlUnit, readUnit } from '../systemctl.ts'
+import { warn, withPrompt, type Terminal } from '../terminal.ts'
+import { pollUntil } from '../wait.ts'
 import { writeClusterConf } from './cluster-conf.ts'
 import { hasLine, lineOf, readInvitation, type Invitation } from './invitation.ts'
 import { lastingDataWarning } from './lasting-data.ts'
+
+type ClusterCall = Call<{ config?: string; address?: string; yes?: true }, readonly string[]>
 
 /** One address that answers is enough. A few more help when the inviting server is down. */
 const peersMax = 8
@@ -36,12 +37,12 @@ const inputMaxCharacters = 100_000
 const joinMs = { withReason: 15_000, most: 45_000 }
 
 /** Prints the line, and everything else on standard error. */
-export async function invite(call: Call): Promise<boolean> {
+export async function invite(call: ClusterCall): Promise<boolean> {
   const { options, terminal, client } = call
   const print = (text: string): void => void terminal.stderr.write(`${text}\n`)
   const configuration = readConfiguration(options, terminal.env)
   if (configuration.faults.length > 0) throw faultsError(configuration)
-  const named = options['address'] === undefined ? [] : [parsePeer(options['address'])]
+  const named = options.address === undefined ? [] : [parsePeer(options.address)]
   const [node, members, views] = await Promise.all([
     client.node(),
     client.members(),
@@ -81,7 +82,7 @@ export async function invite(call: Call): Promise<boolean> {
   return true
 }
 
-export async function join(call: Call): Promise<boolean> {
+export async function join(call: ClusterCall): Promise<boolean> {
   const { args, options, terminal, client } = call
   const print = (text: string): void => void terminal.stdout.write(`${text}\n`)
   const invitation = readInvitation(
@@ -127,7 +128,7 @@ export async function join(call: Call): Promise<boolean> {
 }
 
 /** Warns of the data that this node brings along. Only a person at a terminal is asked. */
-async function acceptsMerge(call: Call, { cluster }: Invitation): Promise<boolean> {
+async function acceptsMerge(call: ClusterCall, { cluster }: Invitation): Promise<boolean> {
   const warning = await lastingDataWarning(call.client, { cluster, isService: isService(call) })
   if (warning === undefined) return true
 
@@ -136,8 +137,8 @@ async function acceptsMerge(call: Call, { cluster }: Invitation): Promise<boolea
 }
 
 /** Whether the command is about the files of the service. */
-const isService = ({ options, terminal }: Call): boolean =>
-  options['dataDir'] === undefined && configurationFile(options, terminal.env) === systemConfFile
+const isService = ({ options, terminal }: ClusterCall): boolean =>
+  options.dataDir === undefined && configurationFile(options, terminal.env) === systemConfFile
 
 const isOther = ({ status }: Member): boolean => status === 'alive' || status === 'suspect'
 const namesOf = (members: readonly Member[]): string => members.map(({ name }) => name).join(', ')
@@ -160,7 +161,7 @@ function reachable(addresses: readonly string[]): string[] {
   return outside.length > 0 ? outside : first
 }
 
-function write({ options, terminal, client }: Call, invitation: Invitation): string[] {
+function write({ options, terminal, client }: ClusterCall, invitation: Invitation): string[] {
   return writeClusterConf(
     configurationFile(options, terminal.env),
     client.dataDirectory,
@@ -190,59 +191,28 @@ async function readLine({ stdin, stderr }: Terminal): Promise<string> {
 }
 
 async function confirm(
-  { options, terminal: { stdin, stderr } }: Call,
+  { options, terminal: { stdin, stderr } }: ClusterCall,
   prompt: string,
 ): Promise<boolean> {
-  if (options['yes'] !== undefined) return true
-  stderr.write(`${prompt} [y/n] `)
-  let isYes = false
-  if (stdin.readable) {
-    const lines = createInterface({ input: stdin })
-    for await (const answer of lines) {
-      isYes = /^y(es)?$/i.test(answer.trim())
-      break
-    }
-    lines.close()
-  }
+  if (options.yes) return true
+
+  const isYes = (await withPrompt(stdin, stderr, (ask) => ask(prompt))) === 'yes'
   if (!isYes) stderr.write('Nothing was changed. --yes skips the confirmation.\n')
   return isYes
 }
 
 /** Restarts the node if it is that of the service. Resolves with false if a person must do so. */
-async function restart(call: Call, { cluster }: Invitation): Promise<boolean> {
+async function restart(call: ClusterCall, { cluster }: Invitation): Promise<boolean> {
   const { client } = call
-  const systemctl = async (...args: readonly string[]): Promise<string> =>
-    (await promisify(execFile)('systemctl', args)).stdout
-  const service = await systemctl('show', '--property=LoadState,MainPID', 'lampfield').catch(
-    (error: unknown) => {
-      if (isBug(error)) throw error
-      // This machine does not run systemd.
-      return ''
-    },
-  )
-  const running = await client.node().catch(ifUnreachable(undefined))
-  if (
-    running === undefined
-      ? !(isService(call) && service.includes('LoadState=loaded'))
-      : !service.includes(`MainPID=${running.pid}\n`)
-  ) {
-    return false
-  }
-  await systemctl('restart', 'lampfield').catch((cause: unknown) => {
-    throw new LampfieldError(
-      'not-running',
-      'the node does not start. This command shows the reason: journalctl --unit lampfield --lines 20',
-      { cause },
-    )
-  })
+  const readNode = () => client.node().catch(ifUnreachable(undefined))
+  const unit = await readUnit()
+  const running = await readNode()
+  const isOfUnit =
+    running === undefined ? isService(call) && unit.isLoaded : unit.pid === running.pid
+  if (!isOfUnit || !(await controlUnit('restart'))) return false
+
   // An older systemd does not wait until the node answers.
-  const endMs = Date.now() + joinMs.most
-  while (
-    Date.now() < endMs &&
-    (await client.node().catch(ifUnreachable(undefined))) === undefined
-  ) {
-    await setTimeout(250)
-  }
+  await pollUntil(async () => (await readNode()) !== undefined, joinMs.most)
   const node = await client.node()
   if (node.keyed && node.cluster === cluster) return true
   throw invalid(

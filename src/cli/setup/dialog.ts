@@ -1,6 +1,5 @@
 /** What the setup prints, and what it asks. */
-import { createInterface } from 'node:readline/promises'
-import { paint, type Output, type Terminal } from '../terminal.ts'
+import { paint, withPrompt, type Output, type Terminal } from '../terminal.ts'
 import type { Plan, PlanOptions } from './plan/plan.ts'
 import type { ClusterReport } from './verify/cluster.ts'
 
@@ -24,29 +23,18 @@ export function printPlan(stdout: Output, { draft, modules }: Plan): void {
 }
 
 /** Returns the administrator's choices, or undefined without a yes. */
-export async function confirmPlan(
+export function confirmPlan(
   { stdin, stdout }: Terminal,
   plan: Plan,
 ): Promise<Pick<PlanOptions, 'mailboxStorage'> | undefined> {
-  const reader = createInterface({ input: stdin })
-  const lines = reader[Symbol.asyncIterator]()
-  const ask = async (question: string): Promise<'yes' | 'no' | 'end-of-input'> => {
-    stdout.write(`${question} [y/n] `)
-    const line = await lines.next()
-    if (line.done === true) return 'end-of-input'
-    return /^y(es)?$/i.test(line.value.trim()) ? 'yes' : 'no'
-  }
-
-  try {
+  return withPrompt(stdin, stdout, async (ask) => {
     if ((await ask('Continue?')) !== 'yes') return undefined
     if (!plan.isStorageUnknown) return {}
 
     const answer = await ask('Do all servers read the same voicemail storage (NFS, ODBC or IMAP)?')
     if (answer === 'end-of-input') return {}
     return { mailboxStorage: answer === 'yes' ? 'shared' : 'separate' }
-  } finally {
-    reader.close()
-  }
+  })
 }
 
 export function printWarnings(stdout: Output, notes: readonly string[]): void {

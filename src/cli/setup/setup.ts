@@ -9,7 +9,7 @@
  */
 import { DeviceFilter } from '../../asterisk/state/device-context.ts'
 import { CommandError } from '../command-error.ts'
-import type { Call } from '../commands/command.ts'
+import type { Call } from '../command.ts'
 import { readOwnMailboxes, withdrawMailboxes } from './apply/mailboxes.ts'
 import { readSharedSwitches, storeSwitches } from './apply/switches.ts'
 import { Transaction } from './apply/transaction.ts'
@@ -30,29 +30,31 @@ import { ifServed, readBoundAddress } from './inspect/running-node.ts'
 import { planSetup, planUndo, type Plan } from './plan/plan.ts'
 import { readCluster, verifyCluster } from './verify/cluster.ts'
 
+type SetupCall = Call<{ config?: string; dryRun?: true; yes?: true; undo?: true }>
+
 /**
  * Connects the Asterisk on this machine with its node, or disconnects them with `--undo`. It is
  * idempotent. Resolves with false if it has changed nothing because it failed, or got no yes.
  */
-export async function setUpAsterisk(call: Call): Promise<boolean> {
+export async function setUpAsterisk(call: SetupCall): Promise<boolean> {
   const node = new NodeConf(call.options, call.terminal.env)
-  return call.options['undo'] === undefined ? connect(call, node) : disconnect(call, node)
+  return call.options.undo ? disconnect(call, node) : connect(call, node)
 }
 
-async function connect({ options, terminal, client }: Call, node: NodeConf): Promise<boolean> {
+async function connect({ options, terminal, client }: SetupCall, node: NodeConf): Promise<boolean> {
   const { stdout } = terminal
   const boundAddress = await readBoundAddress(client)
   let plan = await planSetup(await inspectAsterisk(), node, { boundAddress })
   assertApplicable(plan)
   printPlan(stdout, plan)
-  if (options['dryRun'] !== undefined) {
+  if (options.dryRun) {
     plan.findings.notes.push(...(await notesOnHints(plan, node)))
     // Scripts compare the standard output of a dry run with "No file needs a change."
     printNotes(terminal.stderr, plan, await ifServed(readCluster(client)))
     return true
   }
 
-  if (options['yes'] === undefined && needsConfirmation(plan, node)) {
+  if (!options.yes && needsConfirmation(plan, node)) {
     const choices = await confirmPlan(terminal, plan)
     if (choices === undefined) {
       stdout.write('Nothing was changed.\n')
@@ -72,13 +74,16 @@ async function connect({ options, terminal, client }: Call, node: NodeConf): Pro
   return problems.length === 0
 }
 
-async function disconnect({ options, terminal, client }: Call, node: NodeConf): Promise<boolean> {
+async function disconnect(
+  { options, terminal, client }: SetupCall,
+  node: NodeConf,
+): Promise<boolean> {
   const { stdout } = terminal
   const plan = planUndo(await inspectAsterisk(), node)
   assertApplicable(plan)
   printPlan(stdout, plan)
   printWarnings(stdout, await checkQueueMembers(client, node.settings.name))
-  if (options['dryRun'] !== undefined) return true
+  if (options.dryRun) return true
 
   const mailboxes = await readOwnMailboxes(client)
   const switches = await readSharedSwitches(client, node)

@@ -312,7 +312,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       name: 'a node relays only its own channels',
       invariant: 1,
       find: 'this.#registers.size < channelsMax',
-      replace: 'this.#parts.states.has(channel)',
+      replace: 'this.parts.states.has(channel)',
       seed: 32,
     },
     {
@@ -326,7 +326,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       name: 'a restart moves the expiry time',
       invariant: 16,
       find: 'expiresAtOf(ttl, entry.time, estimateOnDisk(ttl, kept))',
-      replace: 'this.#parts.clock.wallMs() + ttl.ms',
+      replace: 'this.parts.clock.wallMs() + ttl.ms',
       seed: 28,
     },
     {
@@ -449,7 +449,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       name: 'a node that has just started does not forward',
       invariant: 8,
       find: 'return message.signature.length > 0 &&',
-      replace: 'return this.#parts.clock.now() > memberlist.self.health.appearedAt + 60_000 &&',
+      replace: 'return this.parts.clock.now() > memberlist.self.health.appearedAt + 60_000 &&',
       test: { file: 'convergence.long', title: 'does not delay changes among 8' },
     },
     {

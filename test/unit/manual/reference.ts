@@ -5,7 +5,8 @@
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
 import { rows } from '../../../src/cli/configuration/configuration.ts'
-import { commands, commonFlags } from '../../../src/cli/program.ts'
+import { commonFlags } from '../../../src/cli/command.ts'
+import { commands } from '../../../src/cli/program.ts'
 import { conditionKinds, severities } from '../../../src/model/condition.ts'
 import { read } from '../../support/manual-pages.ts'
 

@@ -5,7 +5,7 @@
 import type { ControlClient } from '../../../control/client/client.ts'
 import type { EntryView } from '../../../control/schemas.ts'
 import { ifServed, isNodeRunning } from '../inspect/running-node.ts'
-import { pollUntil } from '../wait.ts'
+import { pollUntil } from '../../wait.ts'
 
 /** Without systemd, the administrator has a minute to start the node. */
 const startTimeoutMs = 60_000

@@ -5,8 +5,8 @@
 import { existsSync } from 'node:fs'
 import { Draft } from '../../files/draft.ts'
 import type { Plan } from '../plan/plan.ts'
-import { consoleTimeoutMs, runConsole } from '../programs.ts'
-import { pollUntil } from '../wait.ts'
+import { consoleTimeoutMs, runConsole } from '../../programs.ts'
+import { pollUntil } from '../../wait.ts'
 
 const pjsipModules = [
   'res_pjsip.so',

@@ -10,7 +10,7 @@ import type { DeviceState } from '../../../control/schemas.ts'
 import type { NodeConf } from '../inspect/node-conf.ts'
 import type { Pbx } from '../inspect/pbx.ts'
 import { ifServed } from '../inspect/running-node.ts'
-import { runConsole } from '../programs.ts'
+import { runConsole } from '../../programs.ts'
 
 /** Such as `Custom:DND101`. It must agree with a key in AstDB, whatever the cluster shows. */
 const freepbxLamp = /^Custom:[A-Z]+\d/

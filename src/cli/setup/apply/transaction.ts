@@ -6,17 +6,17 @@ import { addressText } from '../../../asterisk/settings.ts'
 import type { ControlClient } from '../../../control/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
 import { CommandError } from '../../command-error.ts'
+import { runConsole } from '../../programs.ts'
+import { controlUnit, type UnitVerb } from '../../systemctl.ts'
 import type { Output } from '../../terminal.ts'
+import { pollUntil } from '../../wait.ts'
 import { checkLoopback } from '../check/loopback.ts'
 import { LogTail } from '../inspect/logs.ts'
 import { isNodeRunning, readBoundAddress } from '../inspect/running-node.ts'
 import type { Plan } from '../plan/plan.ts'
-import { runConsole } from '../programs.ts'
 import { verifyEndpointSections, verifyLoaded } from '../verify/loaded.ts'
 import { verifyRoundTrip, type Timeouts } from '../verify/round-trip.ts'
-import { pollUntil } from '../wait.ts'
 import { reloadAsterisk } from './reload.ts'
-import { NodeService } from './service.ts'
 
 /** A restarted node connects within some seconds. After `refusedMs` it has tried three times. */
 const withSystemd: Timeouts = { timeoutMs: 30_000, refusedMs: 12_000 }
@@ -29,16 +29,15 @@ const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 type Problems = readonly string[]
 
 export class Transaction {
-  readonly #service: NodeService
+  /** Who starts and stops the node. The first command shows it. */
+  #manager: 'unknown' | 'systemd' | 'administrator' = 'unknown'
   readonly #interrupt = new AbortController()
 
   constructor(
     private readonly plan: Plan,
     private readonly client: ControlClient,
-    stdout: Output,
-  ) {
-    this.#service = new NodeService(stdout)
-  }
+    private readonly stdout: Output,
+  ) {}
 
   /** Applies the plan of `planSetup`. */
   async connect(): Promise<Problems> {
@@ -64,7 +63,7 @@ export class Transaction {
   disconnect(): Promise<Problems> {
     return this.#commitOrRollBack(async () => {
       // A stopping node withdraws the states of other servers, so Asterisk must still accept it.
-      await this.#service.control('stop')
+      await this.#controlNode('stop')
       const hasStopped = await pollUntil(
         async () => !(await isNodeRunning(this.client)),
         this.#timeouts.timeoutMs,
@@ -73,20 +72,31 @@ export class Transaction {
       if (!hasStopped) return ['The node is still running.']
 
       await this.#applyToAsterisk()
-      await this.#service.control('start')
+      await this.#controlNode('start')
       return []
     })
   }
 
   get #timeouts(): Timeouts {
-    return this.#service.manager === 'administrator' ? byHand : withSystemd
+    return this.#manager === 'administrator' ? byHand : withSystemd
+  }
+
+  async #controlNode(verb: UnitVerb): Promise<void> {
+    // A command that throws has reached systemd, and so must the rollback.
+    this.#manager = 'systemd'
+    if (await controlUnit(verb)) return
+
+    this.#manager = 'administrator'
+    this.stdout.write(
+      `systemd does not run the node. Please ${verb} the node yourself, within a minute.\n`,
+    )
   }
 
   /** The node can hold a port that a transport of Asterisk needs. */
   async #releaseOldPort(): Promise<void> {
     const bound = await readBoundAddress(this.client)
     const planned = addressText(this.plan.settings.sipListen)
-    if (bound !== undefined && bound !== planned) await this.#service.control('stop')
+    if (bound !== undefined && bound !== planned) await this.#controlNode('stop')
   }
 
   async #applyToAsterisk(): Promise<void> {
@@ -99,7 +109,7 @@ export class Transaction {
   async #restartNode(): Promise<Problems> {
     const { signal } = this.#interrupt
     signal.throwIfAborted()
-    await this.#service.control('restart')
+    await this.#controlNode('restart')
     return verifyRoundTrip(this.client, this.plan.settings, this.#timeouts, signal)
   }
 
@@ -131,12 +141,12 @@ export class Transaction {
   async #rollBack({ wasNodeRunning }: { readonly wasNodeRunning: boolean }): Promise<Problems> {
     const failures: string[] = []
     const record = (error: Error): void => void failures.push(describeError(error))
-    const hasSystemd = this.#service.manager === 'systemd'
+    const hasSystemd = this.#manager === 'systemd'
 
-    if (hasSystemd) await this.#service.control('stop').catch(record)
+    if (hasSystemd) await this.#controlNode('stop').catch(record)
     this.#restoreFiles()
     await reloadAsterisk(this.plan).catch(record)
-    if (hasSystemd && wasNodeRunning) await this.#service.control('start').catch(record)
+    if (hasSystemd && wasNodeRunning) await this.#controlNode('start').catch(record)
     return failures
   }
 

@@ -1,7 +1,7 @@
 /** The queue members whose state only Lampfield knows. `--undo` leaves them invalid. */
 import type { ControlClient } from '../../../control/client/client.ts'
 import { ifServed } from '../inspect/running-node.ts'
-import { runConsole } from '../programs.ts'
+import { runConsole } from '../../programs.ts'
 
 interface QueueMember {
   readonly queue: string

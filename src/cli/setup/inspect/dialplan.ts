@@ -1,5 +1,5 @@
 /** The dialplan that Asterisk has loaded. */
-import { runConsole } from '../programs.ts'
+import { runConsole } from '../../programs.ts'
 
 export interface Extension {
   readonly name: string

@@ -1,7 +1,7 @@
 /** The feature codes and users of FreePBX, as its dialplan shows them. */
 import { usualDevices } from '../../../asterisk/state/users.ts'
 import { parseHint } from '../../../model/hint.ts'
-import { runConsole } from '../programs.ts'
+import { runConsole } from '../../programs.ts'
 import { featureCodeOf, readExtensions, type Extension } from './dialplan.ts'
 
 export interface Freepbx {

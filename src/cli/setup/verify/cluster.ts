@@ -1,7 +1,7 @@
 /** With which servers the restarted node shares its states, or why with none. */
 import type { ControlClient } from '../../../control/client/client.ts'
 import type { Check } from '../../../control/schemas.ts'
-import { pollUntil } from '../wait.ts'
+import { pollUntil } from '../../wait.ts'
 
 /** A node finds the others within this time, or knows why it cannot reach them. */
 const discoveryTimeoutMs = 15_000

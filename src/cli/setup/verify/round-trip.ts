@@ -4,7 +4,7 @@ import { withoutAdvice } from '../../../asterisk/problems.ts'
 import { addressText, type AsteriskSettings } from '../../../asterisk/settings.ts'
 import type { ControlClient } from '../../../control/client/client.ts'
 import { LampfieldError } from '../../../model/error.ts'
-import { pollUntil } from '../wait.ts'
+import { pollUntil } from '../../wait.ts'
 
 export interface Timeouts {
   readonly timeoutMs: number

@@ -2,8 +2,8 @@
 import { isUtf8 } from 'node:buffer'
 import { TextDecoder } from 'node:util'
 import type { FastifyRequest } from 'fastify'
-import { invalid, LampfieldError } from '../model/error.ts'
-import type { App } from './routes/route.ts'
+import { invalid, LampfieldError } from '../../model/error.ts'
+import type { App } from './route.ts'
 
 declare module 'fastify' {
   interface FastifyContextConfig {

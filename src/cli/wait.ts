@@ -1,4 +1,4 @@
-/** Waits for Asterisk and the node, which the setup can only poll. */
+/** Waits for Asterisk and the node, which commands can only poll. */
 import { setTimeout } from 'node:timers/promises'
 
 const pollMs = 250

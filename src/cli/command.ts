@@ -1,0 +1,116 @@
+/**
+ * What a command of `lampfield` consists of. It is plain data, from which the parser, the help, the
+ * man page and the completion are built. The types of its input follow from its usage and flags.
+ */
+import type { ControlClient } from '../control/client/client.ts'
+import type { Output, Terminal } from './terminal.ts'
+
+/** The flags that every command takes. */
+export const commonFlags = {
+  '--data-dir <directory>': 'the data directory of the node (LAMPFIELD_DATA_DIR)',
+  '--node <address>':
+    'query a node on another machine, at the address of its page: https://pbx2:8090',
+  '--token-file <file>': 'the file with the HTTP token of that node',
+}
+
+interface Description<Usage extends string, Flag extends string> {
+  /** As it is typed, such as `mwi get <mailbox>`. */
+  readonly usage: Usage
+  /** Its line in the list of commands, which must fit 80 columns. */
+  readonly summary: string
+  readonly help: string
+  /** Help by flag, such as `--channel <event>`. */
+  readonly options?: Readonly<Record<Flag, string>>
+  readonly examples?: readonly string[]
+  /**
+   * A `local` command works on this machine, and so refuses `--node`. A `daemon` command also runs
+   * nodes there. Default: the command is a client of any node.
+   */
+  readonly scope?: 'local' | 'daemon'
+}
+
+/** `mwi set <mailbox> <new> [old]` gives `[string, string, string | undefined]`. */
+type ArgumentsOf<Usage> = Usage extends `${infer Word} ${infer Rest}`
+  ? [...ArgumentsOf<Word>, ...ArgumentsOf<Rest>]
+  : Usage extends `[${infer Name}]`
+    ? OptionalArgument<Name>
+    : Usage extends `<${string}>`
+      ? [string]
+      : []
+
+type OptionalArgument<Name> = Name extends `${string}...` ? string[] : [string | undefined]
+
+/** `--dry-run` and `--user <name>` give `{ dryRun?: true, user?: string }`. */
+export type OptionsOf<Flag extends string> = {
+  readonly [Each in Flag as OptionName<Each>]?: Each extends `${string}>` ? string : true
+}
+
+type OptionName<Flag> = Flag extends `--${infer Name} ${string}`
+  ? CamelCase<Name>
+  : Flag extends `--${infer Name}`
+    ? CamelCase<Name>
+    : never
+
+type CamelCase<Name extends string> = Name extends `${infer Head}-${infer Tail}`
+  ? `${Head}${Capitalize<CamelCase<Tail>>}`
+  : Name
+
+export interface Call<Options = unknown, Arguments = readonly unknown[]> {
+  readonly args: Arguments
+  readonly options: Options & OptionsOf<keyof typeof commonFlags>
+  readonly terminal: Terminal
+  /** Asks the node of the chosen data directory, or the one that --node names. */
+  readonly client: ControlClient
+}
+
+type CallOf<Usage, Flag extends string> = NoInfer<Call<OptionsOf<Flag>, ArgumentsOf<Usage>>>
+
+/** False if there is a problem: the exit code is then 1. */
+type Outcome = Promise<boolean | void>
+
+export interface Command extends Description<string, string> {
+  readonly run: (call: Call) => Outcome
+}
+
+export function command<Usage extends string, Flag extends string = never>(
+  definition: Description<Usage, Flag> & { readonly run: (call: CallOf<Usage, Flag>) => Outcome },
+): Command {
+  // The parser accepts only input that matches the usage and the flags.
+  return { ...definition, run: (call) => definition.run(call as CallOf<Usage, Flag>) }
+}
+
+interface Query<Input, Result> {
+  readonly request: (call: Input) => Promise<Result>
+  readonly show: (result: Result, output: Output, client: ControlClient) => string | Promise<string>
+  readonly isSuccess?: (result: Result) => boolean
+}
+
+/** A command that prints a response of the node, for people or with `--json`. */
+export function query<Result, Usage extends string, Flag extends string = never>({
+  request,
+  show,
+  isSuccess = () => true,
+  ...description
+}: Description<Usage, Flag> & Query<CallOf<Usage, Flag>, Result>): Command {
+  return {
+    ...description,
+    options: { ...description.options, '--json': 'print JSON' },
+    async run(call) {
+      const { options, terminal, client } = call
+      const result = await request(call as CallOf<Usage, Flag>)
+      const text =
+        'json' in options
+          ? JSON.stringify(result, undefined, 2)
+          : await show(result, terminal.stdout, client)
+
+      terminal.stdout.write(`${text}\n`)
+      return isSuccess(result)
+    },
+  }
+}
+
+/** The same command under a second name. */
+export function alias(usage: string, original: Command): Command {
+  const summary = `The same as "${original.usage.replace(/ [<[].*/, '')}"`
+  return { ...original, usage, summary, help: `${summary}.`, examples: [] }
+}

@@ -1,0 +1,36 @@
+/** The systemd unit of the node, for the commands that restart it. */
+import { CommandError } from './command-error.ts'
+import { runProgram, type ProgramResult } from './programs.ts'
+
+/** systemd itself waits for 90 seconds. */
+const timeoutMs = 100_000
+const unitNotFound = 5
+
+export type UnitVerb = 'start' | 'stop' | 'restart'
+
+const systemctl = (...args: readonly string[]): Promise<ProgramResult> =>
+  runProgram('systemctl', [...args, 'lampfield'], timeoutMs)
+
+/** Resolves with false if there is no such unit, or no systemd. */
+export async function controlUnit(verb: UnitVerb): Promise<boolean> {
+  const result = await systemctl(verb)
+  if (lacksUnit(result)) return false
+  if (result.kind === 'exited' && result.code === 0) return true
+
+  const remedy = 'This command shows the reason: journalctl --unit lampfield --lines 20'
+  throw new CommandError(`"systemctl ${verb} lampfield" failed. ${remedy}`)
+}
+
+/** The process ID is 0 unless the unit runs. */
+export async function readUnit(): Promise<{ isLoaded: boolean; pid: number }> {
+  const result = await systemctl('show', '--property=LoadState,MainPID')
+  const output = result.kind === 'exited' ? result.output : ''
+  const [, pid = 0] = /MainPID=(\d+)/.exec(output) ?? []
+  return { isLoaded: output.includes('LoadState=loaded'), pid: Number(pid) }
+}
+
+function lacksUnit(result: ProgramResult): boolean {
+  if (result.kind !== 'exited') return result.kind === 'not-started'
+  const lacksSystemd = /not been booted with systemd|connect to .*bus/i.test(result.output)
+  return lacksSystemd || result.code === unitNotFound
+}
