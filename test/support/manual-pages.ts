@@ -39,3 +39,18 @@ export function example(page: string, words: string): string {
   if (found === undefined) throw new Error(`${page} has no example with "${words}"`)
   return found.text
 }
+
+/** The rows of the first table below a heading, without its header and without backticks. */
+export function tableOf(path: string, heading: string): string[][] {
+  const [, section = ''] = read(path).split(`# ${heading}\n`)
+  const [table] = /(^\|.*\n)+/m.exec(section) ?? []
+  if (table === undefined) throw new Error(`${path} has no table below "${heading}"`)
+
+  const [, , ...rows] = table.replaceAll('`', '').trim().split('\n')
+  return rows.map((row) =>
+    row
+      .slice(1, -1)
+      .trim()
+      .split(/ *\| */),
+  )
+}

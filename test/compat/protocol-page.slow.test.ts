@@ -1,0 +1,94 @@
+/** A codec that is built only from the tables of `src/PROTOCOL.md` agrees with the real ones. */
+import { describe, expect, test } from 'vitest'
+import * as today from '../../src/cluster/feed/messages.ts'
+import { protocolsOf } from '../../src/cluster/network/protocols.ts'
+import { bundleRevision } from '../support/bundle.ts'
+import { tableOf } from '../support/manual-pages.ts'
+import { revisions } from '../support/releases.ts'
+
+const page = 'src/PROTOCOL.md'
+
+/** A name, a list with its item, or a structure. */
+type Type = string | [Type] | { [field: string]: Type }
+
+/** The fields of a message that a release knows. */
+function typeOf(message: string, release = '9'): Record<string, Type> {
+  const rows = tableOf(page, message).filter(([, , since]) => since! <= release)
+  return Object.fromEntries(
+    rows.flatMap(([field, type]) =>
+      field === '...'
+        ? Object.entries(typeOf(type!))
+        : [[field, JSON.parse(type!.replaceAll(/\w+/g, '"$&"'))]],
+    ),
+  )
+}
+
+const uint = (value: number): number[] =>
+  value < 128 ? [value] : [128 + (value % 128), ...uint(Math.floor(value / 128))]
+
+/** The codecs give these numbers their meaning. */
+const interpreted: Record<string, [value: unknown, bytes: number[]]> = {
+  goodbye: [{ kind: 'restarts', withinMs: 4 }, [5]],
+  stage: ['searching', [2]],
+}
+
+let serial = 1000
+
+/** A value of a type, with other numbers and strings in each field, and its encoding. */
+function sampleOf(type: Type): [value: any, bytes: number[]] {
+  serial += 1
+  if (type === 'uint') return [serial, uint(serial)]
+  if (type === 'flag') return [true, [1]]
+  if (type === 'text' || type === 'bytes') {
+    const bytes = new TextEncoder().encode(`é${serial}`)
+    return [type === 'text' ? `é${serial}` : bytes, [bytes.length, ...bytes]]
+  }
+  if (typeof type === 'string') return sampleOf(typeOf(type))
+  if (Array.isArray(type)) {
+    const items = [sampleOf(type[0]), sampleOf(type[0])]
+    return [items.map(([value]) => value), [2, ...items.flatMap(([, bytes]) => bytes)]]
+  }
+
+  const fields = Object.entries(type).map(
+    ([name, each]) => [name, ...(interpreted[name] ?? sampleOf(each))] as const,
+  )
+  return [Object.fromEntries(fields), fields.flatMap(([, , bytes]) => bytes)]
+}
+
+describe('the page on the wire protocol', () => {
+  test('has the names of all protocols', () => {
+    const names = tableOf(page, 'Connections').map(([, name]) => name)
+    expect(names).toEqual(Object.values(protocolsOf('office')))
+  })
+
+  test.for(Object.entries(today))('has all fields of %s, in their order', ([name, codec]) => {
+    const [fields, bytes] = sampleOf(name)
+    const value = name === 'LastingItems' ? fields.items : fields
+    const decoded = codec.decode(Uint8Array.from(bytes))
+
+    expect(decoded).toStrictEqual(value)
+    expect(Object.keys(decoded)).toEqual(Object.keys(value))
+    expect([...codec.encode(value)]).toEqual(bytes)
+  })
+
+  // Earlier releases have other names for messages and fields, so this compares their bytes.
+  test.for(Object.entries(revisions))(
+    'says which fields release %s knows',
+    async ([release, revision]) => {
+      const source = release < '0.4' ? 'cluster/messages' : 'cluster/feed/messages'
+      const earlier = await import(await bundleRevision(revision, source))
+      const codecs = {
+        GossipMessage: earlier.GossipMessage ?? earlier.Gossip ?? earlier.Message,
+        PassedOn: earlier.PassedOn ?? earlier.Message,
+        SyncRequest: earlier.SyncRequest ?? earlier.Question,
+        SyncResponse: earlier.SyncResponse ?? earlier.Standing,
+      }
+
+      for (const [name, codec] of Object.entries(codecs)) {
+        const [, whole] = sampleOf(name)
+        const [, known] = sampleOf(typeOf(name, release))
+        expect(codec.encode(codec.decode(Uint8Array.from(whole))), name).toHaveLength(known.length)
+      }
+    },
+  )
+})
