@@ -5,12 +5,15 @@ import { simulate } from './generators/one-network.ts'
 import { simulateScenes } from './generators/rare-scenarios.ts'
 import { simulateSites } from './generators/sites.ts'
 import { simulateTopology } from './generators/topologies/history.ts'
+import { withMutantSeeds } from './mutants/mutants.ts'
+
+const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
 
 const first = (count: number, size: number): [seed: number, size: number][] =>
-  Array.from({ length: count }, (_, index) => [index + 1, size])
+  withMutantSeeds(seeds(count), 'network', size).map((seed) => [seed, size])
 
 // A change of the engine or of a generator gives a seed another history. So a fault needs a test of
-// its own, or a place in `mutants/run.ts`.
+// its own, or a place in `mutants/mutants.ts`.
 const further: [seed: number, size: number][] = [
   [968, 8],
   [290, 3],
@@ -18,8 +21,6 @@ const further: [seed: number, size: number][] = [
   [122, 8],
   [557, 8],
 ]
-
-const seeds = (count: number): number[] => Array.from({ length: count }, (_, index) => index + 1)
 
 describe('random histories of the engine', () => {
   // Most clusters have two or three servers. There, no other server makes up for a fault.
@@ -35,7 +36,7 @@ describe('random histories of the engine', () => {
     },
   )
 
-  test.each([1, 2, 3, 4, 5, 6, 19])(
+  test.each(withMutantSeeds([1, 2, 3, 4, 5, 6, 19], 'sites'))(
     'invariants 1, 5, 9 and 10 hold in the random history %i of several sites',
     async (seed) => {
       await simulateSites(seed).catch((cause: Error) => {
@@ -47,7 +48,7 @@ describe('random histories of the engine', () => {
     },
   )
 
-  test.each([...seeds(30), 47, 179, 797])(
+  test.each(withMutantSeeds([...seeds(30), 47, 179, 797], 'topologies'))(
     'invariants 1, 5, 8, 10, 14, 15, 20 and 21 hold in the random topology %i',
     async (seed) => {
       await simulateTopology(seed).catch((cause: Error) => {
@@ -59,7 +60,7 @@ describe('random histories of the engine', () => {
     },
   )
 
-  test.each([...seeds(40), 119, 800])(
+  test.each(withMutantSeeds([...seeds(40), 119, 800], 'lasting'))(
     'invariants 1, 12, 13 and 16 hold in the random history %i of lasting values',
     async (seed) => {
       await simulateLasting(seed).catch((cause: Error) => {
@@ -71,16 +72,19 @@ describe('random histories of the engine', () => {
     },
   )
 
-  test.each(seeds(30))('invariants 12, 14 and 19 hold in the random join %i', async (seed) => {
-    await simulateJoins(seed).catch((cause: Error) => {
-      throw new Error(
-        `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --joins --verbose`,
-        { cause },
-      )
-    })
-  })
+  test.each(withMutantSeeds(seeds(30), 'joins'))(
+    'invariants 12, 14 and 19 hold in the random join %i',
+    async (seed) => {
+      await simulateJoins(seed).catch((cause: Error) => {
+        throw new Error(
+          `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --joins --verbose`,
+          { cause },
+        )
+      })
+    },
+  )
 
-  test.each(seeds(5))(
+  test.each(withMutantSeeds(seeds(5), 'scenes'))(
     'invariants 1, 5, 9 and 10 hold in the rare scenarios with seed %i',
     simulateScenes,
   )

@@ -12,6 +12,7 @@ import type { MailboxCounts } from '../../../src/model/mailbox.ts'
 import { VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import type { Counts } from '../../support/bridge/scripted-asterisk.ts'
 import { VirtualSite } from '../../support/bridge/virtual-site.ts'
+import { allAlive, within } from '../../support/virtual-wait.ts'
 import { BridgeFingerprint } from '../bridge-fingerprint.ts'
 
 const switches = ['Custom:DAYNIGHT10', 'Custom:shift']
@@ -361,13 +362,13 @@ class History {
       if (!site.asterisk.isRunning) await this.#startAsterisk(site)
       if (site.bridge === undefined) await this.#startNode(site)
     }
-    await this.#cluster.settle(60_000)
-    await this.#cluster.until(() => this.#halves.size === 0, 20_000, 100)
+    await allAlive(this.#cluster, 60_000)
+    await within(this.#cluster, () => this.#halves.size === 0, 20_000, 100)
     await this.#pass(12_000)
     // A poll makes a lamp blink on its own server. A lamp that differs from its key is corrected
     // after some seconds.
-    await this.#cluster.until(() => this.#differences().length === 0, 8000, 50)
-    assert(this.#differences().length === 0, this.#differences().join('; '))
+    const tookMs = await this.#cluster.until(() => this.#differences().length === 0, 8000, 50)
+    assert(tookMs !== undefined, this.#differences().join('; '))
     for (const key of [...switches, ...mailboxes, ...userKeys]) {
       const value = this.#valueOf(this.#sites[0]!.node, key)
       const allowed = this.#allowed(key)

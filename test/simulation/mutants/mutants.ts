@@ -496,3 +496,9 @@ export const faults: Record<Kind, readonly Fault[]> = {
     },
   ],
 }
+
+/** Adds the seeds that catch the mutants of a kind, so that the regular run finds such faults too. */
+export function withMutantSeeds(seeds: readonly number[], kind: Kind, size = 8): number[] {
+  const mutants = faults[kind].filter(({ servers = 8 }) => kind !== 'network' || servers === size)
+  return [...new Set([...seeds, ...mutants.map(({ seed = 1 }) => seed)])]
+}

@@ -1,6 +1,7 @@
 /**
  * Plants one fault after the other into a copy of the sources, and shows that a history or a test
- * finds each of them: `npm run simulate:faults -- [number of the fault]`.
+ * finds each of them, and passes without it:
+ * `npm run simulate:faults -- [number of the fault]`.
  */
 import { execFile } from 'node:child_process'
 import { readFile, realpath } from 'node:fs/promises'
@@ -47,89 +48,104 @@ function patternOf(find: string): RegExp {
   return new RegExp(parts.join('\\s*'), 'g')
 }
 
-/** Runs the test of a fault on sources that have it. Returns the assertion that fails. */
-async function findByTest({ find, replace, test }: Fault): Promise<string | undefined> {
-  const env = {
-    ...process.env,
-    NO_COLOR: '1',
-    PATTERN: patternOf(find).source,
-    REPLACEMENT: replace,
+type Variant = 'mutant' | 'control'
+
+interface Run {
+  readonly hasPassed: boolean
+  readonly output: string
+}
+
+async function runProgram(program: string, args: string[], env = {}): Promise<Run> {
+  try {
+    const options = { env: { ...process.env, NO_COLOR: '1', ...env } }
+    const { stdout } = await promisify(execFile)(program, args, options)
+    return { hasPassed: true, output: stdout }
+  } catch (failure) {
+    const { stdout, stderr } = failure as { stdout: string; stderr: string }
+    return { hasPassed: false, output: `${stdout}\n${stderr}` }
   }
-  const words = [
-    'vitest',
-    'run',
-    '--config',
-    'test/simulation/mutants/vitest.config.ts',
-    test!.file,
-    '-t',
-    test!.title,
-  ]
-  const { stderr } = await promisify(execFile)('npx', words, { env }).catch(
-    (failure: { stderr: string }) => failure,
+}
+
+function runTest({ find, replace, test }: Fault, variant: Variant): Promise<Run> {
+  const config = 'test/simulation/mutants/vitest.config.ts'
+  const env = variant === 'mutant' ? { PATTERN: patternOf(find).source, REPLACEMENT: replace } : {}
+  return runProgram(
+    'npx',
+    ['vitest', 'run', '--config', config, test!.file, '-t', test!.title],
+    env,
   )
-  return /^AssertionError: .*/m.exec(stderr)?.[0]
 }
 
-async function findByHistories(kind: Kind, fault: Fault): Promise<string | undefined> {
-  return /^seed \d+: invariant.*/m.exec(await plant(kind, fault))?.[0]
-}
-
-/** Builds the simulator from sources with this fault, and returns what it reports. */
-async function plant(kind: Kind, { find, replace, servers, seed = 1 }: Fault): Promise<string> {
-  const room = kind === 'bridge' ? 'asterisk' : 'cluster'
-  const pattern = patternOf(find)
-  let count = 0
-  const edit = async ({ path }: OnLoadArgs): Promise<OnLoadResult> => {
-    const source = await readFile(path, 'utf8')
-    const contents = source.replace(pattern, () => {
-      count += 1
-      return replace
-    })
-    return { contents, loader: 'ts' }
-  }
-  const simulator =
-    kind === 'bridge' ? 'test/simulation/generators/bridge.ts' : 'test/simulation/simulate.ts'
-  const program = await bundleVariant(simulator, [
-    withoutLibp2p,
-    {
-      name: 'fault',
-      setup: (bundler) =>
-        bundler.onLoad(
-          { filter: new RegExp(`src/${room === 'cluster' ? '(cluster|model)' : room}/.*\\.ts$`) },
-          edit,
-        ),
-    },
-    staysInPlace,
-  ])
-  if (count !== 1) {
-    throw new Error(`src/${room} contains this ${count} times, in place of once: ${find}`)
-  }
+/** A mutant runs histories until one fails. Its control runs only the first of them. */
+async function runHistories(kind: Kind, fault: Fault, variant: Variant): Promise<Run> {
+  const { servers, seed = 1 } = fault
   // The simulator runs if it is called by its real path.
-  const run = promisify(execFile)(process.execPath, [
-    await realpath(program),
-    `${historiesMax}`,
+  return runProgram(process.execPath, [
+    await realpath(await buildSimulator(kind, fault, variant)),
+    `${variant === 'mutant' ? historiesMax : 1}`,
     `${seed}`,
     '--first',
     ...(kind === 'network' || kind === 'bridge' ? [] : [`--${kind}`]),
     ...(servers === undefined ? [] : ['--servers', `${servers}`]),
   ])
-  return run.then(
-    ({ stdout }) => stdout,
-    ({ stdout }: { stdout: string }) => stdout,
-  )
+}
+
+async function buildSimulator(
+  kind: Kind,
+  { find, replace }: Fault,
+  variant: Variant,
+): Promise<string> {
+  const [simulator, filter] =
+    kind === 'bridge'
+      ? ['test/simulation/generators/bridge.ts', /src\/asterisk\/.*\.ts$/]
+      : ['test/simulation/simulate.ts', /src\/(cluster|model)\/.*\.ts$/]
+
+  const pattern = patternOf(find)
+  let count = 0
+  const edit = async ({ path }: OnLoadArgs): Promise<OnLoadResult> => {
+    const source = await readFile(path, 'utf8')
+    const contents = source.replace(pattern, (original) => {
+      count += 1
+      return variant === 'mutant' ? replace : original
+    })
+    return { contents, loader: 'ts' }
+  }
+  const mutation: Plugin = { name: 'fault', setup: (bundler) => bundler.onLoad({ filter }, edit) }
+
+  const program = await bundleVariant(simulator, [withoutLibp2p, mutation, staysInPlace])
+  if (count !== 1) throw new Error(`the source contains this ${count} times, not once: ${find}`)
+  return program
+}
+
+const run = (kind: Kind, fault: Fault, variant: Variant): Promise<Run> =>
+  kind === 'tests' ? runTest(fault, variant) : runHistories(kind, fault, variant)
+
+/** Mutants that the same history or test catches share its control run. */
+const controls = new Map<string, Run>()
+
+async function judge(kind: Kind, fault: Fault): Promise<{ isCaught: boolean; reason: string }> {
+  const { output } = await run(kind, fault, 'mutant')
+  const failure = kind === 'tests' ? /^AssertionError: .*/m : /^seed (\d+): invariant.*/m
+  const [reason, seed = 1] = failure.exec(output) ?? []
+  if (reason === undefined) return { isCaught: false, reason: 'NOT FOUND' }
+
+  const id = JSON.stringify([kind, seed, fault.servers, fault.test])
+  const control = controls.get(id) ?? (await run(kind, { ...fault, seed: Number(seed) }, 'control'))
+  controls.set(id, control)
+  if (!control.hasPassed) return { isCaught: false, reason: `FAILS WITHOUT THE FAULT: ${reason}` }
+
+  const hasMoved = Number(seed) !== (fault.seed ?? 1)
+  return { isCaught: true, reason: hasMoved ? `${reason} (update its seed)` : reason }
 }
 
 const chosen = process.argv.slice(2).map(Number)
-let missed = 0
 const all = Object.entries(faults).flatMap(([kind, list]) =>
   list.map((fault) => ({ kind: kind as Kind, fault })),
 )
 for (const [index, { kind, fault }] of all.entries()) {
   if (chosen.length > 0 && !chosen.includes(index + 1)) continue
-  const found = await (kind === 'tests' ? findByTest(fault) : findByHistories(kind, fault))
-  if (found === undefined) missed += 1
-  process.stdout.write(
-    `${index + 1}. ${fault.name} (invariant ${fault.invariant}): ${found ?? 'NOT FOUND'}\n`,
-  )
+
+  const { isCaught, reason } = await judge(kind, fault)
+  if (!isCaught) process.exitCode = 1
+  process.stdout.write(`${index + 1}. ${fault.name} (invariant ${fault.invariant}): ${reason}\n`)
 }
-process.exitCode = missed === 0 ? 0 : 1

@@ -1,0 +1,37 @@
+# The tests have fixed seeds. Each night this tries histories that have never run. A failure prints its seed.
+name: New seeds
+
+on:
+  schedule:
+    - cron: '17 3 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  simulate:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        histories:
+          - simulate -- --servers 3
+          - simulate -- --servers 8
+          - simulate -- --sites
+          - simulate -- --topologies
+          - simulate -- --lasting
+          - simulate -- --joins
+          - simulate -- --scenes
+          - simulate:bridge --
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # Some histories include earlier releases.
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+          cache: npm
+      - run: npm ci
+      - run: npm run ${{ matrix.histories }} 200 $((10000 + 200 * GITHUB_RUN_NUMBER))
