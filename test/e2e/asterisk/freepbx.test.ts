@@ -16,6 +16,7 @@ import {
   resetPermissions,
   type FreepbxOptions,
 } from '../../support/pbx/freepbx.ts'
+import { revisions } from '../../support/releases.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
 import { notifyMailbox } from '../../support/pbx/plain.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
@@ -253,16 +254,21 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'nft'))('two servers with FreePBX
     expect(await upgrade()).not.toContain('run again')
   })
 
-  test('apt, asterisk status and check ask a server with the dialplan of 0.6.0 to run the setup again', async () => {
-    const release060 = (await bundleRevision('aa0db69')).slice(root.length)
-    await a!.run(`node /srv${release060} asterisk setup --yes`)
-    expect(await upgrade()).toContain('The setup must run again')
-    for (const command of ['asterisk status', 'check']) {
-      expect(await a!.run(`lampfield ${command} || true`)).toContain('must run again')
-    }
-    await a!.run('lampfield asterisk setup')
-    expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
-  })
+  test.for(['0.6', '0.7'] as const)(
+    'apt, status and check ask a server with the dialplan of %s to run the setup again',
+    async (release) => {
+      const program = (await bundleRevision(revisions[release])).slice(root.length)
+      await a!.run(`node /srv${program} asterisk setup --yes`)
+      expect(await upgrade()).toContain('The setup must run again')
+      for (const command of ['status', 'asterisk status', 'check']) {
+        expect(await a!.run(`lampfield ${command} || true`)).toMatch(
+          /must run again.*extensions_lampfield.conf/,
+        )
+      }
+      await a!.run('lampfield asterisk setup')
+      expect(await a!.run('lampfield asterisk status')).not.toContain('problem')
+    },
+  )
 
   test('asterisk status asks for no setup when the members of ring groups have changed', async () => {
     for (const grouped of [[100, 101], []]) {

@@ -154,6 +154,8 @@ describe('an isolated server', () => {
           alarms: [expect.stringContaining('was discovered but cannot be reached')],
         })
     }
+    // On a busy machine a neighbour can look far, and then has more time.
+    for (const server of servers.slice(2)) await server.until(({ warnings }) => warnings.length > 0)
     await pass(2000)
     cut.plug(cut.hosts[0]!)
     for (const server of servers.slice(2)) {

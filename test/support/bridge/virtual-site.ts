@@ -12,6 +12,7 @@ import { silentLog } from '../../../src/cluster/environment.ts'
 import type { Node } from '../../../src/cluster/node.ts'
 import type { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { ScriptedAsterisk, type ScriptedOptions } from './scripted-asterisk.ts'
+import { within } from '../virtual-wait.ts'
 
 const ports = { asterisk: 5060, node: 5070 }
 
@@ -107,7 +108,7 @@ export class VirtualSite {
     let hasStopped = false
     void this.bridge!.stop({ returns }).then(() => (hasStopped = true))
     this.bridge = undefined
-    await cluster.until(() => hasStopped, 60_000, 10)
+    await within(cluster, () => hasStopped, 60_000, 10)
     await this.server.stop({ returnMs: returns ? 5000 : 0 })
   }
 

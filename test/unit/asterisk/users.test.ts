@@ -4,13 +4,14 @@ import { followUsers } from '../../../src/asterisk/state/users.ts'
 import { silentLog } from '../../../src/cluster/environment.ts'
 import type { DeviceState } from '../../../src/index.ts'
 import { VirtualCluster } from '../../../src/testing.ts'
+import { allAlive } from '../../support/virtual-wait.ts'
 
 async function twoServers() {
   const cluster = new VirtualCluster({ seed: 1 })
   const [home, other] = (await cluster.add(2)).map(({ node }) => node)
   followUsers(home!, new Map([['200', ['DAHDI/1', 'PJSIP/5001']]]), silentLog)
   followUsers(other!, new Map(), silentLog)
-  await cluster.settle()
+  await allAlive(cluster)
   /** An Asterisk reports a state. */
   const report = async (
     device: string,

@@ -123,6 +123,7 @@ describe('db import of one family', () => {
     ['key,value\n555,Jo\n', '/cidname/', '--replace'],
     ['[{"key": "555", "value": "Jo"}]', 'cidname'],
   ])('adds it to the keys of a file without families (%#)', async ([content, ...args]) => {
+    await served.node.settled()
     expect(await imports(content!, ...args)).toMatchObject({ code: 0, err: '' })
     expect(shared()).toEqual({ 'cidname/555': 'Jo' })
   })

@@ -2,11 +2,12 @@
 import type { Node } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { allAlive } from '../../support/virtual-wait.ts'
 
 async function startTwo(): Promise<[VirtualCluster, VirtualServer, VirtualServer]> {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b] = await cluster.add(2, { channels: ['device_state', 'shared_db'] })
-  await cluster.settle()
+  await allAlive(cluster)
   return [cluster, a!, b!]
 }
 

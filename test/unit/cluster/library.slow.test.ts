@@ -12,7 +12,7 @@ import {
 } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { within } from '../../support/virtual-wait.ts'
+import { allAlive, within } from '../../support/virtual-wait.ts'
 
 interface User {
   readonly name: string | null
@@ -62,7 +62,7 @@ describe('a server without a data directory', () => {
       storage: undefined,
     })
     const [d] = await cluster.add(1, { channels: [numbers] })
-    await cluster.settle()
+    await allAlive(cluster)
     b!.kill()
     await c!.stop()
     await d!.stop()
@@ -168,7 +168,7 @@ describe('a node', () => {
     expect((await cluster.letRun(a.node.settled())).members).toEqual([])
     expect(cluster.clock.now()).toBeGreaterThan(3000)
     await cluster.add(1, { channels: [numbers] })
-    await cluster.settle()
+    await allAlive(cluster)
     for (const key of names(20_000)) void a.node.set(numbers, key, 1)
     await cluster.pass(5000)
     const [c] = await cluster.add(1, { channels: [numbers] })
@@ -271,7 +271,7 @@ describe('a channel of the application', () => {
   test('copies values, so that the caller cannot change the state', async () => {
     const { cluster, a } = await first()
     const [b] = await cluster.add(1, { channels: [users, numbers] })
-    await cluster.settle()
+    await allAlive(cluster)
     const shown: unknown[] = []
     b!.node.addEventListener('change', ({ detail }) => void shown.push(detail.after))
     a.node.addEventListener('change', ({ detail }) =>

@@ -13,7 +13,7 @@ const outcomeOf = (call: Promise<unknown>): Promise<unknown> =>
 async function startPair(): Promise<[VirtualCluster, VirtualServer, VirtualServer]> {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b] = await cluster.add(2, { latestDevices: ['*'] })
-  await cluster.settle()
+  await allAlive(cluster)
   return [cluster, a!, b!]
 }
 

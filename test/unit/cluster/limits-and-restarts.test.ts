@@ -12,7 +12,7 @@ describe('a restart', () => {
     for (const { name } of sites) {
       for (const other of sites) if (other.name !== name) cluster.hub.cut(name, other.name)
     }
-    await cluster.settle(30_000)
+    await allAlive(cluster, 30_000)
     for (const { node, name } of sites) void node.set('device_state', `PJSIP/${name}`, 'INUSE')
     await cluster.pass(10_000)
     const lost: unknown[] = []
@@ -28,14 +28,14 @@ describe('a restart', () => {
   test('does not bring old states back when the next run stops after a lost message', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
-    await cluster.settle()
+    await allAlive(cluster)
     const record: unknown[] = []
     b!.node.addEventListener('change', ({ detail }) => record.push(detail.after))
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(100)
     a!.kill({ power: true })
     await a!.start({ prepare: () => a!.node.set('device_state', 'PJSIP/alice', 'NOT_INUSE') })
-    await cluster.until(() => record.length === 2, 2000)
+    await within(cluster, () => record.length === 2, 2000)
     vi.spyOn(a!.network, 'publish').mockImplementationOnce(() => {})
     void a!.node.set('device_state', 'PJSIP/alice', 'RINGING')
     await cluster.pass(50)
@@ -49,7 +49,7 @@ describe('an entity ID', () => {
   test('that two servers use is reported everywhere within 5 s, without flicker', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, , c] = await cluster.add(3)
-    await cluster.settle()
+    await allAlive(cluster)
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(100)
     const record: unknown[] = []
@@ -75,7 +75,7 @@ describe('an entity ID', () => {
   test('that changes takes the entries of its server along', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
-    await cluster.settle()
+    await allAlive(cluster)
     void a!.node.set('device_state', 'PJSIP/alice', 'INUSE')
     await cluster.pass(100)
     const entries: unknown[] = []
@@ -121,7 +121,7 @@ describe('the entry limit', () => {
   test('refuses only new keys of the server with the most entries', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2, { entriesMax: 50 })
-    await cluster.settle()
+    await allAlive(cluster)
     let refused = 0
     for (let call = 0; call < 80; call += 1) {
       await a!.node.set('device_state', `AudioSocket/${call}`, 'INUSE').catch(() => (refused += 1))
@@ -148,7 +148,7 @@ describe('the entry limit', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a] = await cluster.add(1)
     const [b] = await cluster.add(1, { entriesMax: 50 })
-    await cluster.settle()
+    await allAlive(cluster)
     const report = (count: number): void => {
       for (let device = 0; device < 80; device += 1) {
         if (device < count) void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
@@ -170,7 +170,7 @@ describe('the entry limit', () => {
   test('keeps the states of a server that fills its share or returns from a partition with more', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3, { entriesMax: 100, latestDevices: ['Custom:night'] })
-    await cluster.settle()
+    await allAlive(cluster)
     const fill = async ({ name, node }: VirtualServer): Promise<void> => {
       for (let device = 0; device < 200; device += 1) {
         await node.set('device_state', `PJSIP/${name}-${device}`, 'INUSE').catch(() => {})
@@ -200,7 +200,7 @@ describe('the entry limit', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [small, ...large] = await cluster.add(6)
     const [reader] = await cluster.add(1, { entriesMax: 50 })
-    await cluster.settle()
+    await allAlive(cluster)
     for (const { name, node } of large) {
       for (let device = 0; device < 50; device += 1) {
         void node.set('device_state', `${name}/${device}`, 'INUSE')
@@ -219,7 +219,7 @@ describe('a wrong clock', () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
     a!.clockOffsetMs = 600_000
-    await cluster.settle()
+    await allAlive(cluster)
     await cluster.pass(10_000)
     const { alarms } = await cluster.letRun(b!.node.check())
     expect(alarms.join()).toMatch(
@@ -232,7 +232,7 @@ describe('a wrong clock', () => {
   test('raises its alarm while states change continuously', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b] = await cluster.add(2)
-    await cluster.settle()
+    await allAlive(cluster)
     await cluster.pass(1000)
     const alarms: string[] = []
     a!.node.addEventListener('alarm', ({ detail }) => alarms.push(detail.kind))
@@ -249,7 +249,7 @@ describe('a machine restored from a memory snapshot', () => {
   test('replicates again at once', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
-    await cluster.settle()
+    await allAlive(cluster)
     for (let change = 0; change < 200; change += 1) {
       void a!.node.set(
         'device_state',
@@ -281,7 +281,7 @@ describe('a machine restored from a memory snapshot', () => {
     async (when) => {
       const cluster = new VirtualCluster({ seed: 1 })
       const [a, b] = await cluster.add(2)
-      await cluster.settle()
+      await allAlive(cluster)
       for (let change = 0; change < 200; change += 1) {
         void a!.node.set('device_state', 'PJSIP/alice', change % 2 === 0 ? 'INUSE' : 'RINGING')
         await cluster.pass(100)
@@ -313,7 +313,7 @@ describe('a machine restored from a memory snapshot', () => {
     async (count) => {
       const cluster = new VirtualCluster({ seed: 1 })
       const [a, , c] = await cluster.add(3)
-      await cluster.settle()
+      await allAlive(cluster)
       const change = async (from: number, to: number): Promise<void> => {
         for (let device = from; device < to; device += 1) {
           void a!.node.set('device_state', `PJSIP/${device}`, 'INUSE')
@@ -355,9 +355,9 @@ describe('a partition', () => {
     })
     const cluster = new VirtualCluster({ seed: 1 })
     const off = await cluster.add(2)
-    await cluster.settle()
+    await allAlive(cluster)
     const others = await cluster.add(2)
-    await cluster.settle()
+    await allAlive(cluster)
     for (const server of off) server.kill({ power: true })
     const areConnected = (): boolean =>
       others.every(({ node }) => node.stats()['connections'] === 1)
@@ -394,7 +394,7 @@ describe('a partition', () => {
     async (seconds) => {
       const cluster = new VirtualCluster({ seed: 1 })
       await cluster.add(2)
-      await cluster.settle()
+      await allAlive(cluster)
       cluster.hub.partition(['server1'])
       await cluster.pass(1000 * seconds)
       cluster.hub.heal()

@@ -12,7 +12,7 @@ afterEach(() => void vi.restoreAllMocks())
 async function restingPair() {
   const cluster = new VirtualCluster({ seed: 1 })
   const [a, b] = await cluster.add(2)
-  await cluster.settle()
+  await allAlive(cluster)
   await cluster.pass(5300)
   return { cluster, writer: a!.node, reader: b!.node, published: vi.spyOn(a!.network, 'publish') }
 }

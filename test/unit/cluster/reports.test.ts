@@ -2,13 +2,14 @@
 import type { NodeEvents } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
+import { allAlive } from '../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 
 async function startServers(count: number, options = {}) {
   const cluster = new VirtualCluster({ seed: 1 })
   const servers = (await cluster.add(count, options)) as Servers
-  await cluster.settle()
+  await allAlive(cluster)
   return { cluster, servers }
 }
 

@@ -4,7 +4,7 @@
  */
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { within } from '../../support/virtual-wait.ts'
+import { allAlive, within } from '../../support/virtual-wait.ts'
 
 const options = { latestDevices: ['Custom:night'] }
 const statuses = ({ node }: VirtualServer): string[] =>
@@ -21,7 +21,7 @@ describe('a rolling update without persistent disks', () => {
     async (count, seed) => {
       const cluster = new VirtualCluster({ seed })
       const servers = await cluster.add(count, options)
-      await cluster.settle()
+      await allAlive(cluster)
       await servers[0]!.node.set('device_state', 'Custom:night', 'INUSE')
       for (let step = 1; step <= 30 * count; step += 1) {
         const [old, [fresh]] = [servers.shift()!, await cluster.add(1, options)]
@@ -50,9 +50,9 @@ describe('a server that leaves', () => {
       VirtualServer,
       VirtualServer,
     ]
-    await cluster.settle()
+    await allAlive(cluster)
     cluster.hub.partition([leaving.name, witness.name], [absent.name])
-    await cluster.until(() => statuses(absent).join() === 'dead,self', 30_000, 100)
+    await within(cluster, () => statuses(absent).join() === 'dead,self', 30_000, 100)
     await leaving.stop()
     cluster.hub.heal()
     await cluster.pass(40_000)
@@ -62,7 +62,7 @@ describe('a server that leaves', () => {
   test('waits no longer than handOverMs for a silent neighbour', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [leaving, silent] = (await cluster.add(2)) as [VirtualServer, VirtualServer]
-    await cluster.settle()
+    await allAlive(cluster)
     silent.kill({ power: true })
     void leaving.node.stop({ handOverMs: 500 })
     expect(

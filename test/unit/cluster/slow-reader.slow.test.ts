@@ -1,12 +1,12 @@
 /** A node that gets changes faster than it can apply them. */
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test, vi } from 'vitest'
-import { within } from '../../support/virtual-wait.ts'
+import { allAlive, within } from '../../support/virtual-wait.ts'
 
 async function restingNodes(count: number) {
   const cluster = new VirtualCluster({ seed: 1 })
   const servers = await cluster.add(count)
-  await cluster.settle()
+  await allAlive(cluster)
   await cluster.pass(5300)
   return [cluster, ...servers] as const
 }

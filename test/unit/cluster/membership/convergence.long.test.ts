@@ -427,7 +427,7 @@ describe('check', () => {
     const report = await cluster.letRun(branch.node.check())
     expect(report).toMatchObject({
       agreed: false,
-      alarms: [expect.stringContaining('has not joined')],
+      alarms: [expect.stringContaining('has not finished its initial sync')],
     })
   })
 

@@ -1,12 +1,12 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { within } from '../../../support/virtual-wait.ts'
+import { allAlive, within } from '../../../support/virtual-wait.ts'
 
 describe('forget', () => {
   test('removes a dead server and its mailboxes everywhere, until it returns', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
-    await cluster.settle()
+    await allAlive(cluster)
     const namesAt = (server = a): string[] => server!.node.members().map(({ name }) => name)
     await expect(a!.node.forget('server3')).rejects.toThrow('server3 is alive')
     expect(await a!.node.forget('server9')).toBe(false)
@@ -41,18 +41,18 @@ describe('forget', () => {
     expect((await cluster.letRun(b!.node.check())).agreed).toBe(true)
 
     await c!.start()
-    await cluster.settle()
+    await allAlive(cluster)
     expect(namesAt(b)).toEqual(['server2', 'server1', 'server3'])
   })
 
   test('has no lasting effect on a server that was only behind a partition', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [a, b, c] = await cluster.add(3)
-    await cluster.settle()
+    await allAlive(cluster)
     const seenAt = (server = a): string | undefined =>
       server!.node.members().find(({ name }) => name === 'server3')?.status
     cluster.hub.partition(['server1', 'server2'], ['server3'])
-    await cluster.until(() => seenAt(a) === 'dead' && seenAt(b) === 'dead', 30_000)
+    await within(cluster, () => seenAt(a) === 'dead' && seenAt(b) === 'dead', 30_000)
     await a!.node.forget('server3')
     await cluster.pass(1000)
     expect([seenAt(a), seenAt(b)]).toEqual([undefined, undefined])

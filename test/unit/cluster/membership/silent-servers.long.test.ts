@@ -1,7 +1,7 @@
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { expectDropWithLittleTraffic } from '../../../support/silent-server.ts'
-import { within } from '../../../support/virtual-wait.ts'
+import { allAlive, within } from '../../../support/virtual-wait.ts'
 
 describe('failure detection on a LAN', () => {
   test.for([10, 32] as const)(
@@ -19,7 +19,7 @@ describe('failure detection on a LAN', () => {
     async ([loss, seed]) => {
       const cluster = new VirtualCluster({ seed })
       const servers = await cluster.add(12)
-      await cluster.settle()
+      await allAlive(cluster)
       for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
       await cluster.pass(15_000)
       cluster.hub.loss = loss
@@ -48,7 +48,7 @@ describe('failure detection on a LAN', () => {
   test('drops half of the cluster within 6 s when it fails at once', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const servers = await cluster.add(32)
-    await cluster.settle(60_000)
+    await allAlive(cluster, 60_000)
     for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
     await cluster.pass(20_000)
     const [failed, others] = [servers.slice(0, 16), servers.slice(16)]
@@ -63,7 +63,7 @@ describe('failure detection on a LAN', () => {
     async (count) => {
       const cluster = new VirtualCluster({ seed: 1 })
       const servers = [...(await cluster.add(count))]
-      await cluster.settle(60_000)
+      await allAlive(cluster, 60_000)
       for (const { name, node } of servers) void node.set('device_state', name, 'INUSE')
       for (let round = 0; round < 5; round += 1) {
         await cluster.pass(5000 + 1000 * cluster.random())
@@ -84,7 +84,7 @@ describe('failure detection on a LAN', () => {
     async (count) => {
       const cluster = new VirtualCluster({ seed: 1 })
       const [first, ...others] = await cluster.add(count)
-      await cluster.settle(60_000)
+      await allAlive(cluster, 60_000)
       for (const { name, node } of others) void node.set('device_state', name, 'INUSE')
       await cluster.pass(20_000)
       expect(first!.node.list('device_state')).toHaveLength(others.length)

@@ -3,6 +3,7 @@ import type { Node } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../../../support/releases.ts'
+import { allAlive } from '../../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
@@ -15,7 +16,7 @@ async function startServers(count: number, options = {}) {
     channels: [db, 'device_state'],
     ...options,
   })) as Servers
-  await cluster.settle()
+  await allAlive(cluster)
   return { cluster, servers }
 }
 

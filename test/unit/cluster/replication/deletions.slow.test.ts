@@ -6,6 +6,7 @@ import { defineChannel, type NodeOptions } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { libraryOf } from '../../../support/releases.ts'
+import { allAlive, within } from '../../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
@@ -19,7 +20,7 @@ const dayMs = 86_400_000
 async function startThree(options: NodeOptions = {}): Promise<[VirtualCluster, ...Servers]> {
   const cluster = new VirtualCluster({ seed: 1 })
   const servers = (await cluster.add(3, { channels: [db, 'mwi', notes], ...options })) as Servers
-  await cluster.settle()
+  await allAlive(cluster)
   return [cluster, ...servers]
 }
 
@@ -58,7 +59,7 @@ describe('a deleted key stays deleted (invariant 12)', () => {
     const [cluster, a, b, c] = await startThree()
     const keys = Array.from({ length: 15_000 }, (_, number) => `CF/${number}`)
     for (const key of keys) void c.node.set(db, key, '0170')
-    await cluster.until(() => a.node.snapshot(db).size === keys.length, 10_000, 100)
+    await within(cluster, () => a.node.snapshot(db).size === keys.length, 10_000, 100)
     await c.stop()
     const backup = new Map(c.disk)
     for (const [index, key] of keys.entries()) {

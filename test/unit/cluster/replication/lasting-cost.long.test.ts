@@ -8,7 +8,7 @@ import { defineChannel } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { deletionsMax } from '../../../../src/cluster/replication/lasting/lasting-values.ts'
-import { within } from '../../../support/virtual-wait.ts'
+import { allAlive, within } from '../../../support/virtual-wait.ts'
 
 type Servers = [VirtualServer, VirtualServer, VirtualServer]
 const db = 'shared_db'
@@ -126,7 +126,7 @@ describe('memory and disk (invariant 7)', () => {
   test('grow by less than 100 bytes for each of 10,000 runs of another server', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
     const [reader, writer] = (await cluster.add(2, { channels: [db] })) as Servers
-    await cluster.settle()
+    await allAlive(cluster)
     for (let run = 0; run < 10_000; run += 1) {
       // A start reads the whole disk. A new entity ID begins a new writer just as a start does, and
       // keeps the test quick.
