@@ -92,7 +92,7 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('values on two servers', () => {
     await a.run(
       `asterisk -rx 'database put cidname 5551234 "Smith: Jo"'; asterisk -rx 'database put cidname 007 +4930123'`,
     )
-    expect(await a.run(example('backup.md', 'asterisk -rx'))).toBe('imported 2 values')
+    expect(await a.run(example('import-formats.md', 'asterisk -rx'))).toBe('imported 2 values')
     expect(await a.run("lampfield -rx 'database show cidname'")).toBe(
       await a.run("asterisk -rx 'database show cidname'"),
     )

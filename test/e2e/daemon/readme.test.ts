@@ -56,15 +56,14 @@ beforeAll(() => {
 
 describe('the commands of README and the manual', () => {
   test('run a node and the demo', () => {
-    const [install, start, tests, demo, web, bench] = example('README.md', 'npm start').split('\n')
-    expect(install).toMatch(/^npm ci /)
+    const [install, demo, tests] = example('README.md', 'npm ci').split(/\n| && /)
+    expect(install).toBe('npm ci')
     expect(tests).toMatch(/^npm test /)
     // demo.test.ts runs it.
-    expect(web).toMatch(/^npx lampfield demo --web /)
+    expect(example('README.md', '--web')).toMatch(/^npx lampfield demo --web /)
     // bench.test.ts runs it.
-    expect(bench).toMatch(/^npm run bench /)
-    const output = run(`{ ${start}
-} >/mnt/log 2>&1 &
+    expect(example('README.md', 'npm run bench')).toMatch(/^npm run bench /)
+    const output = run(`npm start >/mnt/log 2>&1 &
 until grep 'looks for the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
 ${demo}`)
     expect(output).toContain('looks for the cluster lampfield')
@@ -80,7 +79,7 @@ ${demo}`)
   })
 
   test('start two nodes that share a state and serve the page', () => {
-    const output = run(`${example('README.md', 'two nodes by hand')}
+    const output = run(`${example('README.md', 'lampfield start')}
 curl -fsS http://127.0.0.1:8090/`)
 
     expect(output).toMatch(/^INUSE$/m)
@@ -118,17 +117,25 @@ until grep 'listens on' /mnt/log; do kill -0 $!; sleep 0.2; done`)
     expect(output).toContain('this node listens on')
   })
 
-  test('show two nodes on one machine converge', () => {
-    const use = example('install.md', 'lampfield set')
-    const nodes = example('install.md', 'lampfield start').trim().split('\n')
-    expect(nodes).toHaveLength(2)
-    const output = run(`${nodes.map((command) => `${command} >/dev/null 2>&1 &`).join('\n')}
+  test('take two nodes through the tutorial', () => {
+    const [alpha, beta] = example('tutorial.md', 'lampfield start').split('\n')
+    const [set, get] = example('tutorial.md', 'lampfield get').split('\n')
+    const untilShown = (state: string): string =>
+      `until ${get} | grep -x ${state}; do sleep 0.2; done`
+    const output = run(`${alpha} >/dev/null 2>&1 &
+${beta} >/dev/null 2>&1 &
 until npx lampfield check --others 1 --data-dir /tmp/lampfield/a >/dev/null 2>&1; do sleep 0.5; done
-${use.replace('\n', '\nuntil npx lampfield get Custom:mystate --data-dir /tmp/lampfield/b | grep -q INUSE; do sleep 0.2; done\n')}
+${set}
+${untilShown('INUSE')}
 curl -fsS http://127.0.0.1:8090/ | grep -o '<title>.*</title>'
-curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate`)
-    expect(output).toContain('INUSE\nCustom:mystate is INUSE.')
-    expect(output).toContain('alpha')
+curl -fsS http://127.0.0.1:8091/api/v1/deviceStates/Custom:mystate
+${example('tutorial.md', 'lampfield explain')}
+pkill -INT -f '^node .*bin/lampfield start.*alpha'
+wait %1 || true
+${untilShown('RINGING')}
+${alpha} >/dev/null 2>&1 &
+${untilShown('RINGINUSE')}`)
+    expect(output).toMatch(/Custom:mystate is RINGINUSE\.[^]*alpha .* INUSE[^]*all agree/)
     expect(output).toContain('<title>Lampfield')
     expect(output).toContain('"state":"INUSE"')
   })

@@ -59,7 +59,7 @@ describe('the listening ports', () => {
       }
 
       const config = join(directory, 'lampfield.conf')
-      writeFileSync(config, example('security.md', 'listen = '))
+      writeFileSync(config, example('upgrade.md', 'listen = '))
       expect((await run(today, host, '--config', config)).ports).toEqual([4001])
     },
   )

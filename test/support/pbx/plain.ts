@@ -86,3 +86,32 @@ export const notifyMailbox = (
     ].join('\\r\\n')
     socket.send(text, 5060, '127.0.0.1')
   }"`
+
+/** The sections of pjsip.conf with which Asterisk shares states directly with another server. */
+export const publication = (other: string): string => `[other]
+type = endpoint
+identify_by = ip
+[other-address]
+type = identify
+endpoint = other
+match = ${other}
+[other-states]
+type = outbound-publish
+server_uri = sip:other@${other}:5060
+event = asterisk-devicestate
+[other-mailboxes]
+type = outbound-publish
+server_uri = sip:other@${other}:5060
+event = asterisk-mwi
+[other]
+type = inbound-publication
+endpoint = other
+event_asterisk-devicestate = other
+event_asterisk-mwi = other
+[other]
+type = asterisk-publication
+devicestate_publish = other-states
+mailboxstate_publish = other-mailboxes
+device_state = yes
+mailbox_state = yes
+`

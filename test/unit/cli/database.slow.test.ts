@@ -147,7 +147,7 @@ describe('db import', () => {
   })
 
   test('reads the CSV of the manual', async () => {
-    await imports(example('backup.md', 'family,key,value'))
+    await imports(example('import-formats.md', 'family,key,value'))
     expect(shared()).toEqual({ 'desk/104': '5001', 'cidname/5551234': 'Smith, Jo' })
   })
 

@@ -205,7 +205,7 @@ describe('db import --replace', () => {
       ({ detail }) => void written.push(`${detail.key} ${JSON.stringify(detail.value)}`),
     )
     writeFileSync(file, 'key,value\ncidname/1,Al\ncidname/2,Bob\ncidname/4,Di\n')
-    const [, ...words] = example('backup.md', '--replace').trim().split(' ')
+    const [, ...words] = example('values.md', '--replace').trim().split(' ')
 
     const { out } = await lampfield(...words.map((word) => (word.endsWith('.csv') ? file : word)))
 

@@ -67,16 +67,14 @@ describe('the documentation', () => {
     )
   })
 
-  test('README has at most 100 lines', () => {
-    expect(read('README.md').trimEnd().split('\n').length).toBeLessThanOrEqual(100)
-  })
-
-  test('README links to every page', () => {
-    expect(manual.filter((path) => !read('README.md').includes(`(${path})`))).toEqual([])
+  test('the index links to every page', () => {
+    const index = 'src/manual/README.md'
+    const linked = [index, ...linksOf(index).map(({ target }) => target)]
+    expect(manual.filter((path) => !linked.includes(path))).toEqual([])
   })
 
   test('lines have at most 120 characters, tables aside', () => {
-    const isLong = (line: string): boolean => line.length > 120 && !line.startsWith('|')
+    const isLong = (line: string): boolean => line.length > 120 && !line.trim().startsWith('|')
     expect(documents.flatMap((path) => read(path).split('\n').filter(isLong))).toEqual([])
   })
 

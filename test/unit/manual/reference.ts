@@ -130,7 +130,7 @@ export function httpPage({ paths }: any): string {
   )
   return page(
     'HTTP',
-    wrap(`A node serves these routes at the address of its setting \`http\`: see [Monitoring](../monitoring.md#the-page). Any address but loopback
+    wrap(`A node serves these routes at the address of its setting \`http\`: see [Monitoring](../monitoring.md#the-web-ui). Any address but loopback
       needs the token, as a bearer token or as the password. Parameters are in the query or in the body. Names and shapes follow the REST
       interface of Asterisk, and \`/api/v1/openapi.json\` of a running node describes every answer.`),
     wrap(`A body is JSON or form data, in UTF-8 or in the \`charset\` of its \`Content-Type\`. A body that is declared as Latin-1 but is valid
