@@ -63,7 +63,7 @@ const config: ViteUserConfig = defineConfig({
         },
       },
       { extends: true, test: { name: 'slow', include: slow } },
-      // In CI they get only the processor time that real servers leave.
+      // In CI they get only the CPU time that real servers leave.
       {
         extends: true,
         test: { name: 'long', include: long, testTimeout: 4_500_000, execArgv: largeHeap },

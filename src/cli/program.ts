@@ -64,7 +64,7 @@ export const commands: readonly Command[] = inHelpOrder([
     usage: 'start',
     scope: 'daemon',
     summary: 'Run a node in the foreground',
-    help: 'Runs a node until Ctrl-C. Each setting comes from its flag, else from the environment (LAMPFIELD_CLUSTER and so on), else from the configuration file.',
+    help: 'Runs a node until Ctrl-C. Flags override environment variables (such as LAMPFIELD_CLUSTER), which override the configuration file.',
     options: { ...configFlag, ...settingFlags, '--no-mdns': 'the same as --mdns no' },
     examples: ['start --http 127.0.0.1:8090', 'start --data-dir /tmp/second --name second'],
     async run({ options, terminal }) {
@@ -80,7 +80,7 @@ export const commands: readonly Command[] = inHelpOrder([
     help: 'Shows three nodes on this machine that discover each other, replicate a state, and recover from a crash and a network partition. It leaves nothing behind.',
     options: {
       '--web':
-        'keep them running with a simulated office and their pages, until Ctrl-C. Keys partition, heal, kill and restart a server',
+        'keep them running with a simulated office and their web UIs, until Ctrl-C. Keys partition, heal, kill and restart a server',
     },
     async run({ options, terminal }) {
       if (options.web) {
@@ -187,7 +187,7 @@ function callOf(parsed: Parser, terminal: Terminal): Call {
   const { node, tokenFile, dataDir, config } = options
   const configuration = readConfiguration({ dataDir, config }, terminal.env)
   const onWait = (what: string): void => {
-    terminal.stderr.write(`the node has just started, and waits for ${what}\n`)
+    terminal.stderr.write(`the node has just started, and is waiting for ${what}\n`)
   }
 
   return {

@@ -30,7 +30,7 @@ export function authorise(request: IncomingMessage, tokens: Tokens): Access | Pr
   const isHealthCheck = /^\/(healthz|readyz)(\?|$)/.test(url)
   const access = isHealthCheck ? 'read' : accessOf(headers, tokens)
   if (access === undefined) {
-    return problem('unauthorized', 'give the token as a bearer or as the password')
+    return problem('unauthorized', 'give the token as a bearer token or as the password')
   }
 
   const isRead = method === 'GET' || method === 'HEAD'

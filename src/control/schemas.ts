@@ -43,7 +43,7 @@ export const listOf = <Schema extends TSchema>(schema: Schema) => Type.Immutable
 
 const Condition = shape('Condition', {
   kind: Type.Enum(Object.keys(conditionKinds) as [ConditionKind]),
-  subject: Type.String({ description: 'It tells conditions of one kind apart.' }),
+  subject: Type.String({ description: 'Distinguishes conditions of the same kind.' }),
   severity: Type.Enum(Object.keys(severities) as [Severity]),
   entity: text,
   server: Type.String({ description: 'The name of the server that it concerns.' }),
@@ -140,7 +140,7 @@ const reason = Type.Optional(
 
 const Alarm = shape('Alarm', {
   kind: text,
-  subject: Type.String({ description: 'It tells alarms of one kind apart.' }),
+  subject: Type.String({ description: 'Distinguishes alarms of the same kind.' }),
   cause: Type.Optional(
     Type.String({ description: 'Of the kind `alone`: why the server is isolated.' }),
   ),
@@ -175,7 +175,7 @@ export const Member = shape('Member', {
     Type.Enum(['near', 'far'], { description: 'far: it is across a WAN link.' }),
   ),
   silenceMaxMs: Type.Optional(
-    Type.Number({ description: 'For how long it can be silent before its states are discarded.' }),
+    Type.Number({ description: 'How long it can be silent before its states are discarded.' }),
   ),
   complete: Type.Boolean({ description: 'Whether this node has all updates of the member.' }),
   entries: count,
@@ -267,7 +267,7 @@ export const Check = shape('Check', {
     }),
   ),
   alarms: listOf(text),
-  notes: listOf(Type.String({ description: 'Worth knowing, but right in some clusters.' })),
+  notes: listOf(Type.String({ description: 'Information that may need no action.' })),
 })
 export type Check = Static<typeof Check>
 
@@ -340,7 +340,7 @@ export const AlarmEvent = shape('AlarmEvent', {
   kind: text,
   entity: text,
   subject: Type.Optional(
-    Type.String({ description: 'What the alarm is about. It tells alarms of one kind apart.' }),
+    Type.String({ description: 'What the alarm is about. Distinguishes alarms of the same kind.' }),
   ),
   sentence: text,
   phase: Type.Enum(['begun', 'over']),

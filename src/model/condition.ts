@@ -10,13 +10,13 @@ export const severities = {
   pending: {
     failsCheck: true,
     meaning:
-      'It is usual after a start or a reboot. If it lasts for 90 seconds, it becomes an alarm.',
+      'This is normal after a start or a reboot. If it lasts for 90 seconds, it becomes an alarm.',
   },
   maintenance: {
     failsCheck: false,
     meaning: 'States replicate, but an administrator has work to do.',
   },
-  note: { failsCheck: false, meaning: 'It is worth knowing, and right in some clusters.' },
+  note: { failsCheck: false, meaning: 'Information that may need no action.' },
 } as const
 export type Severity = keyof typeof severities
 
@@ -63,11 +63,11 @@ const libraryKinds = {
   ),
   'clock-differs': alarm(
     'The clocks of two servers differ by more than 5 seconds.',
-    'Set both by NTP.',
+    'Synchronize both clocks with NTP.',
   ),
   'heartbeat-differs': alarm(
     'Two servers have different values of heartbeat_ms.',
-    'Give all servers the same.',
+    'Use the same value on all servers.',
   ),
   'channel-differs': alarm(
     'Two servers have different reducers, or different latest patterns.',
@@ -75,7 +75,7 @@ const libraryKinds = {
   ),
   'value-refused': alarm(
     'Another server publishes a value that this one does not accept.',
-    'Let all servers run the same version of the application.',
+    'Run the same version of the application on all servers.',
   ),
   unheard: note(
     'No other server was discovered, so this one may be the only one.',

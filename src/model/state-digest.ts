@@ -2,7 +2,7 @@
 import { checksumOf } from './checksum.ts'
 import { canonicalText } from './value.ts'
 
-/** The keys are spread over so many checksums, which tells where to look for a difference. */
+/** The keys are spread over this many checksums, which tells where to look for a difference. */
 const slotCount = 256
 
 export const slotOf = (key: string): number => checksumOf(key) % slotCount

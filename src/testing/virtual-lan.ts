@@ -40,7 +40,7 @@ export class VirtualLan {
    */
   isForwarding = true
   /**
-   * @internal Gossipsub grafts peers until its mesh has so many, and forwards on the links that
+   * @internal Gossipsub grafts peers until its mesh has this many, and forwards on the links that
    * either end has grafted.
    */
   meshSize = 6

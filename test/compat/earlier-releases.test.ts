@@ -94,7 +94,7 @@ const writtenAt = {
   '0.7': 1798656427596,
 }
 
-/** Starts a node with such data, so many hours after a time. */
+/** Starts a node with such data, this many hours after a time. */
 async function startedAfter(
   time: number,
   hours: number,

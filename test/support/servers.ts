@@ -102,7 +102,7 @@ export async function startAll(
   return servers
 }
 
-/** Whether a node has all entries of so many live servers, with its own. */
+/** Whether a node has all entries of this many live servers, with its own. */
 export const hasJoined = ({ node }: Inside, count: number): boolean =>
   node
     .members()

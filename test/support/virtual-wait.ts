@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import type { Node } from 'lampfield'
 import type { VirtualCluster } from 'lampfield/testing'
 
-/** A failure lists so many differences. */
+/** A failure lists this many differences. */
 const linesMax = 12
 
 export async function within(

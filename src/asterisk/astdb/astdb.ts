@@ -116,7 +116,7 @@ export class AstDb implements Reconciler {
     const missing = node.keyed ? 'a SIP password' : 'a cluster key'
     const steps = node.keyed ? 'Run' : 'Create one with "lampfield invite", and then run'
     problems.raise('insecure-feature', {
-      message: `Call forwards are not replicated. They send calls to any number, so they need ${missing}.`,
+      message: `Call forwarding is not replicated. It sends calls to any number, so it needs ${missing}.`,
       remedy: `${steps} "lampfield asterisk setup".`,
     })
   }

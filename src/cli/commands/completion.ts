@@ -12,7 +12,7 @@ export interface Completable {
   readonly options?: Readonly<Record<string, string>>
 }
 
-/** What can stand in place of the last word of a command line. */
+/** The completions of the last word of a command line. */
 export async function complete(
   commands: readonly Completable[],
   words: readonly string[],

@@ -182,7 +182,7 @@ export class Service {
   #httpPart(): Part {
     return {
       start: async () => {
-        // Its libraries take the processor for a while. So the others get this node's states first.
+        // Its libraries take the CPU for a while. So the others get this node's states first.
         if (await this.#restart.end()) await this.#untilReconnected()
         this.#control = await this.#createControl()
         await this.#control.start(httpOptions(this.#settings))

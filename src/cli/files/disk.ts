@@ -69,7 +69,7 @@ const hasProc = existsSync('/proc/self/fdinfo')
 
 const causes: Readonly<Record<string, string>> = {
   EROFS: 'its file system is read-only',
-  EACCES: 'this needs the rights of root',
+  EACCES: 'this requires root',
   EPERM: 'it is immutable',
 }
 

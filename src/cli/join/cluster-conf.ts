@@ -129,7 +129,7 @@ function withSetting(
     .filter((value) => !entries.some((entry) => entry.value === value))
     .map((value) => `${key} = ${value.replaceAll(';', '\\;')}`)
   if (added.length === 0) return lines.join('\n')
-  // The first place where a line belongs to the section. A header can also stand in a block
+  // The first place where a line belongs to the section. A header can also be in a block
   // comment.
   for (const [index, line] of lines.entries()) {
     if (!line.trim().startsWith('[')) continue

@@ -11,7 +11,7 @@ import { chain, emptyHash, Segment, withdrawn, type Change, type Key } from './s
 export type Presence = Pick<Head, 'nextMs' | 'connections' | 'suspects' | 'goodbye'>
 
 /**
- * A commit writes so many changes at most, and stops after so many characters. The next commit
+ * A commit writes this many changes at most, and stops after this many characters. The next commit
  * writes the others, so that no step takes long and no update is large. A value has up to 4096
  * characters, which take up to 12 kB.
  */

@@ -8,7 +8,7 @@ import { reasonOf } from './members.ts'
 export function* absencesOf({ memberlist, roster, readiness }: Inspected): Generator<Symptom> {
   const { waitingFor } = readiness
   if (waitingFor !== undefined) {
-    const message = `This node has not finished its initial sync: it waits for ${waitingFor}.`
+    const message = `This node has not finished its initial sync: it is waiting for ${waitingFor}.`
     yield { kind: 'joining', severity: 'pending', message }
   }
 

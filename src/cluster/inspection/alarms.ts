@@ -118,7 +118,7 @@ function* ignoredServers({ memberlist, settings }: Inspected): Generator<AlarmSy
     const message =
       `The states of ${placeOf(member)} are ignored: it publishes ${member.feed.entryCount} ` +
       `entries, and entries_max of this server is ${settings.entriesMax}.`
-    const remedy = 'Give all servers the same, higher one.'
+    const remedy = 'Raise entries_max to the same value on all servers.'
     const entity = member.description?.entity ?? memberlist.self.feed.entity
     yield { kind: 'entry-limit', subject: member.peer, entity, message, remedy }
   }

@@ -18,7 +18,7 @@ import { StateComparison } from './state-comparison.ts'
  */
 const looks = { count: 4, pauseMs: 250, lateMs: 3000 }
 
-/** A check waits for a node that has just started, and looks so often whether it has joined. */
+/** A check waits for a node that has just started, and polls its readiness at this interval. */
 const joinPauseMs = 50
 
 interface Outcome {

@@ -64,7 +64,7 @@ export function describeFinding(finding: Finding): string {
     case 'lasting-values':
       return `it has other lasting values in ${finding.channel} than this node`
     case 'shows-other':
-      return `it shows another value than this node for ${oneOf(finding.keys)} in ${finding.channel}`
+      return `it shows a different value from this node for ${oneOf(finding.keys)} in ${finding.channel}`
     case 'shows': {
       const { channel, key, here, there } = finding
       return `it shows ${quoted(there)} for ${quoted(key)} in ${channel}, and this node ${quoted(here)}`

@@ -15,7 +15,7 @@ const reasons: Readonly<Record<Standing['reason'], string | undefined>> = {
   heard: undefined,
   restarts: 'it restarts as planned',
   'may-refute': 'it has missed a ping',
-  'relay-restarts': 'the server that relays it restarts',
+  'relay-restarts': 'the server that relays it is restarting',
   'relay-has-not-answered': 'the server that relays it has not answered',
   'outage-beyond-relay': 'a WAN link on the way to it is down',
   'did-not-return': 'it has not returned from its restart',

@@ -15,7 +15,7 @@ import type { Memberlist } from './memberlist.ts'
  */
 const listedMs = { ended: 86_400_000, brief: 60_000 }
 
-/** The description of this node lists so many forgotten runs. */
+/** The description of this node lists this many forgotten runs. */
 const forgetsMax = 100
 
 /** A run of a server. */

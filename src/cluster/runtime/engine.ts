@@ -198,7 +198,7 @@ export class Engine {
     return comparison
   }
 
-  /** Measures with a device of its own, which is gone afterwards. */
+  /** Measures with a device of its own, and removes it afterwards. */
   async roundTrips(
     channel: AnyChannel,
     changes: number,

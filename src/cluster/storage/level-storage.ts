@@ -22,7 +22,7 @@ export const format = 2
 /** Tells the format of a store, and the release that wrote it. LevelDB leaves this file alone. */
 const formatFile = 'FORMAT'
 
-/** An alarm gives so many names of damaged records. */
+/** An alarm gives this many names of damaged records. */
 const namesMax = 3
 
 type Level = ClassicLevel
@@ -171,7 +171,7 @@ class LevelStorage implements Storage {
     if (bytes > 0) {
       this.loss =
         `the store in ${directory} was damaged, and ${bytes} bytes of its latest changes are ` +
-        'lost: check the disk, and set again the states that programs had set on this server. A ' +
+        'lost: check the disk, and republish the states that programs had set on this server. A ' +
         'restart of the node ends this alarm'
     }
 
@@ -268,7 +268,7 @@ function damageMessage(directory: string, names: readonly Buffer[]): string {
       : `it left out ${names.length} (${examples.join(', ')})`
   return (
     `the store in ${directory} has damaged records, and ${loss}: check the disk. Other servers ` +
-    'restore shared values and mailboxes; set again the Custom: states that programs had set on ' +
+    'restore shared values and mailboxes; republish the Custom: states that programs had set on ' +
     'this server. A restart of the node ends this alarm'
   )
 }

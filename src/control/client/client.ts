@@ -152,7 +152,7 @@ export class ControlClient {
     )
 
   /**
-   * Changes a device of its own so many times, and measures how long each change takes to every
+   * Changes a device of its own this many times, and measures how long each change takes to every
    * connected member.
    */
   roundTrips = (changes: number): Promise<RoundTrips> =>

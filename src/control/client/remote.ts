@@ -56,7 +56,7 @@ export function refusal({ url, token }: RemoteNode, status = 0): LampfieldError 
       return invalid(
         token === undefined
           ? `${url.origin} asks for a token: give its token file with --token-file`
-          : `${url.origin} has another token than this file`,
+          : `${url.origin} does not accept the token in this file`,
       )
     case 408:
       return new LampfieldError(
@@ -76,7 +76,7 @@ export function refusal({ url, token }: RemoteNode, status = 0): LampfieldError 
       )
     default:
       return invalid(
-        `no node of Lampfield answers at ${url.href} (HTTP ${status}): use the address of its page`,
+        `no Lampfield node answers at ${url.href} (HTTP ${status}): use the address of its page`,
       )
   }
 }

@@ -11,7 +11,7 @@ const help = 'From a change on another server to its arrival here, by the clocks
 /** The upper ends of the buckets. */
 const boundsMs = [5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, Number.POSITIVE_INFINITY]
 /**
- * A server is dead before a change is on its way for so long. What arrives later is a copy of an
+ * A server is dead before a change is on its way for this long. What arrives later is a copy of an
  * older value.
  */
 const delayMaxMs = 60_000

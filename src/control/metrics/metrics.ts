@@ -23,14 +23,14 @@ const totals: Readonly<Record<string, string>> = {
   dropped_signature: 'Messages of other servers with an invalid signature.',
   dropped_hash: 'Messages of other servers whose updates had the wrong hash.',
   dropped_limit: 'Messages dropped because their server has too many entries or waiting messages.',
-  internal_errors: 'Bugs that the node has noticed in itself. The log has their stacks.',
+  internal_errors: 'Internal errors. The log has their stack traces.',
   hook_runs: 'Runs of the hook.',
   hook_failures: 'Runs of the hook that failed or exceeded their time limit.',
   hook_changes_dropped: 'Changes for which the hook did not run, because too many were waiting.',
   asterisk_received: 'States received from Asterisk.',
   asterisk_published: 'States published to Asterisk.',
   asterisk_malformed: 'SIP datagrams that could not be read.',
-  asterisk_refused: 'SIP datagrams from another address than that of Asterisk.',
+  asterisk_refused: 'SIP datagrams that did not come from the address of Asterisk.',
   http_refused: 'HTTP requests refused for their token, host or origin.',
 }
 
@@ -40,8 +40,8 @@ const gauges: Readonly<Record<string, string>> = {
   connections: 'Servers with a direct connection to this one.',
   entries: 'States that all live servers report together.',
   own_entries: 'States that this server reports.',
-  alarms: 'Present alarms of this node. "lampfield status" prints them.',
-  asterisk_problems: 'Present problems with Asterisk. "lampfield asterisk status" prints them.',
+  alarms: 'Current alarms of this node. "lampfield status" prints them.',
+  asterisk_problems: 'Current problems with Asterisk. "lampfield asterisk status" prints them.',
   event_streams: 'Open streams of server-sent events.',
 }
 
@@ -92,7 +92,7 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
 
       add(
         'condition',
-        '1 for each present condition, by its kind, severity and server.',
+        '1 for each current condition, by its kind, severity and server.',
         node.monitor
           .conditions()
           .map(({ kind, severity, server }) => [{ kind, severity, server }, 1]),
@@ -125,7 +125,7 @@ export function metricsRoute(app: App, { node, history, program, stats }: Source
       )
       addEach(
         'member_silence_max_seconds',
-        'For how long the server can be silent before its states are dropped.',
+        'How long the server can be silent before its states are dropped.',
         ({ silenceMaxMs }) => silenceMaxMs / 1000,
       )
       addEach(

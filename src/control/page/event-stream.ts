@@ -5,7 +5,7 @@ import { recall, remember } from './browser.ts'
 
 /** In a storm the page gets ten parts a second. People see no more, and the node has other work. */
 const gatherMs = 100
-/** The feed begins with so many past events, the most that a node sends. */
+/** The feed begins with this many past events, the most that a node sends. */
 const pastEvents = 1000
 
 export interface StreamHandlers {

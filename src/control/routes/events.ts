@@ -9,7 +9,7 @@ export function eventRoute(app: App, { streams }: Sources): void {
   const querystring = Type.Object({
     types: Type.String({
       default: 'change,member,alarm',
-      description: `Any of ${schemas.eventTypes.join(', ')}, with commas between.`,
+      description: `Any of ${schemas.eventTypes.join(', ')}, separated by commas.`,
     }),
     channel: Type.Optional(Type.String({ description: 'Default: all channels.' })),
     pattern: Type.String({

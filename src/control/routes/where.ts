@@ -65,7 +65,7 @@ export function whereRoutes(app: App, { node }: Sources): void {
   )
   const text = {
     description:
-      'Names of servers, the best one first, with commas between: `pbx2,pbx3`. `none` if the device can be reached nowhere.',
+      'Names of servers, the best one first, separated by commas: `pbx2,pbx3`. `none` if the device can be reached nowhere.',
     content: { 'text/plain': { schema: Type.String() } },
   }
   const { schema } = about(

@@ -1,4 +1,4 @@
-/** What a real Asterisk only repeats is never news. `BOOTS=20` boots a server so many times. */
+/** What a real Asterisk only repeats is never news. `BOOTS=20` boots a server this many times. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { has } from '../../support/machine.ts'
 import { pass, until } from '../../support/wait.ts'

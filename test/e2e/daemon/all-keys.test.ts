@@ -67,7 +67,7 @@ describe('a node whose peer is frozen', () => {
 
     const words = [await bundle('src/cli/main.ts'), 'db', 'deltree', 'cidname', '--data-dir', data]
     const deletion = spawn(process.execPath, words)
-    expect(String(await once(deletion.stderr, 'data'))).toContain('waits for a configured peer')
+    expect(String(await once(deletion.stderr, 'data'))).toContain('waiting for a configured peer')
     deletion.kill('SIGINT')
     await once(deletion, 'exit')
 

@@ -64,9 +64,9 @@ describe('the commands of README and the manual', () => {
     // bench.test.ts runs it.
     expect(example('README.md', 'npm run bench')).toMatch(/^npm run bench /)
     const output = run(`npm start >/mnt/log 2>&1 &
-until grep 'looks for the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
+until grep 'looking for the cluster' /mnt/log; do kill -0 $!; sleep 0.2; done
 ${demo}`)
-    expect(output).toContain('looks for the cluster lampfield')
+    expect(output).toContain('looking for the cluster lampfield')
     const withoutTimes = (text: string): string => text.replaceAll(/ *(\(.*\))?$/gm, '')
     expect(withoutTimes(output)).toContain(withoutTimes(example('README.md', 'Both sides')))
     expect(output).not.toContain('INVALID')

@@ -182,7 +182,7 @@ class History {
     this.#pick(this.#oracle.boundWrites())?.binding?.abort()
   }
 
-  /** So many overwritten values make the feed compact itself. */
+  /** This many overwritten values make the feed compact itself. */
   async #compact({ server, isRunning }: Host): Promise<void> {
     if (!isRunning) return
     this.#log(server.name, 'compacts its feed')

@@ -50,7 +50,7 @@ export class ContainerNetwork {
   readonly #file = join(mkdtempSync(join(tmpdir(), 'lampfield-names-')), 'names.json')
   #count = 0
 
-  /** With room for so many containers at a time. */
+  /** With room for this many containers at a time. */
   constructor(
     readonly life: Lifetime,
     room: number,

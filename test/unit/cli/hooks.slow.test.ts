@@ -52,7 +52,7 @@ describe('on_change', () => {
   test('runs only for differences after a planned restart, and for all states after another start', async (t) => {
     await using other = createNode({ mdns: false, listen: ['127.0.0.1:0'] })
     await other.start()
-    // So many states take a node several steps.
+    // This many states take a node several steps.
     for (let number = 0; number < 10_000; number += 1) {
       await other.set('device_state', `SIP/${number}`, 'INUSE')
     }

@@ -11,7 +11,7 @@ async function restingNodes(count: number) {
   return [cluster, ...servers] as const
 }
 
-/** A node that works so long at a time pauses wherever it can. */
+/** A node that works this long at a time pauses wherever it can. */
 const stepMs = 8
 
 const phones = (count: number, first = 0): string[] =>

@@ -46,7 +46,7 @@ const flagTable = (flags: Readonly<Record<string, string>>): string =>
 export function commandsPage(): string {
   return page(
     'Commands',
-    wrap(`Most commands query the node that runs on this machine, and need the rights of root or of its user. The exit code is 0, 1 if there is
+    wrap(`Most commands query the node that runs on this machine, and must run as root or as its user. The exit code is 0, 1 if there is
       a problem, or 2 for a usage error. Every command takes these flags:`),
     flagTable(commonFlags),
     ...commands.flatMap(({ usage, help, options = {}, examples = [] }) => [

@@ -42,7 +42,7 @@ function checkEntityId(pbx: Pbx): string[] {
   return [
     'Asterisk has no entity ID, and publishes nothing without one: write ' +
       `"entityid = 02:00:00:00:00:01" into [options] of ${pbx.pathOf('asterisk.conf')}, ` +
-      'with another last number on each server, and restart Asterisk.',
+      'with a different last number on each server, and restart Asterisk.',
   ]
 }
 

@@ -3,7 +3,7 @@ import type { EntityId } from '../../../model/entity-id.ts'
 import { isStandby, type Member } from '../member.ts'
 import { precedes } from './election.ts'
 
-/** Two runs are side by side when the older one is still heard so long after the newer appeared. */
+/** Two runs are side by side when the older one is still heard this long after the newer appeared. */
 export const overlapMs = 1000
 
 /** When one node of a pair takes over, the other notices within this time that it must stand by. */

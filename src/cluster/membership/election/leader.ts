@@ -3,7 +3,7 @@ import type { EntityId } from '../../../model/entity-id.ts'
 import type { DescribedMember } from '../member.ts'
 
 /**
- * One node of a pair has so much more than half a vote, so that a partition cannot end in a tie.
+ * One node of a pair has this much more than half a vote, so that a partition cannot end in a tie.
  */
 const tieBreak = 1 / 1024
 

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks'
 import type { Live } from '../live.ts'
 import type { Search } from '../search.ts'
 
-/** A long list grows by so many lines. */
+/** A long list grows by this many lines. */
 const listStep = 50
 
 export interface SearchedProps {
