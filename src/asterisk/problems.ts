@@ -63,8 +63,12 @@ export class Problems {
 /** The other servers on which Asterisk is stopped, and for which no partner has taken over. */
 export function* remoteProblems(node: Node): Generator<Symptom> {
   const others = node.members().filter((member) => isLive(member) && member.entity !== node.entity)
-  for (const { name, entity, facts } of others.filter(isSilent)) {
-    if (others.some((other) => other.entity === entity && !isSilent(other))) continue
+  for (const member of others) {
+    const { name, entity } = member
+    const state = asteriskOf(member)
+    if (state === 'connected' || state === 'none') continue
+    if (others.some((other) => other !== member && other.entity === entity && mayBeActive(other)))
+      continue
 
     const about = {
       kind: 'remote-asterisk',
@@ -72,19 +76,33 @@ export function* remoteProblems(node: Node): Generator<Symptom> {
       entity,
       server: name,
     } as const
-    if (facts['booting'] === undefined) {
+    // A restart of that node does not end the alarm.
+    if (state === 'silent' || node.monitor.isRaised(about)) {
       yield { ...about, message: `Asterisk on ${name} does not respond.` }
-    } else yield { ...about, severity: 'note', message: `Asterisk on ${name} has not started yet.` }
+    } else if (state === 'booting') {
+      yield { ...about, severity: 'note', message: `Asterisk on ${name} has not started yet.` }
+    }
   }
 }
 
 /** Whether Asterisk runs on the other server of a standby pair, also while its node restarts. */
 export function hasActivePartner(node: Node): boolean {
   const isActivePartner = (member: MemberView): boolean =>
-    member.entity === node.entity && isLive(member) && !isSilent(member)
+    member.entity === node.entity && isLive(member) && mayBeActive(member)
   return node.status === 'running' && node.members().some(isActivePartner)
 }
 
 const isLive = ({ status }: MemberView): boolean => status === 'alive' || status === 'suspect'
 
-const isSilent = ({ facts }: MemberView): boolean => facts['asterisk'] === 'silent'
+const mayBeActive = (member: MemberView): boolean =>
+  ['connected', 'unknown'].includes(asteriskOf(member))
+
+/** It is `unknown` until a daemon has finished its start, and `none` for one without a bridge. */
+function asteriskOf({
+  facts,
+}: MemberView): 'connected' | 'booting' | 'silent' | 'none' | 'unknown' {
+  const { asterisk, booting } = facts
+  if (asterisk === undefined) return Object.keys(facts).length === 0 ? 'unknown' : 'none'
+  if (asterisk !== 'silent') return 'connected'
+  return booting === undefined ? 'silent' : 'booting'
+}

@@ -15,6 +15,8 @@ export interface Clock {
    * Calls once after `delayMs`. With 0 it calls when the current turn of the event loop is over.
    */
   after(delayMs: number, task: () => void): Cancel
+  /** @internal A virtual clock calls this soon, unless its test lets time pass. */
+  ifStandsStill?(task: () => void): void
 }
 
 /** The time of this machine. */

@@ -93,8 +93,11 @@ async function disconnect(
     return false
   }
 
-  await storeSwitches(plan.pbx, switches)
-  printWarnings(stdout, await withdrawMailboxes(client, mailboxes))
+  try {
+    await storeSwitches(plan.pbx, switches)
+  } finally {
+    printWarnings(stdout, await withdrawMailboxes(client, mailboxes))
+  }
   stdout.write('Asterisk and Lampfield are not connected any more.\n')
   return true
 }

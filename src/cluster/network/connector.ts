@@ -40,11 +40,12 @@ export class Connector {
     addresses: readonly string[],
     peer: string | undefined,
     responseMs: number,
+    onResponse: () => void,
   ): Promise<string | undefined> {
     // Trap: given all addresses, libp2p waits its whole time for each one that does not respond.
     for (const address of addresses) {
       try {
-        const connection = await this.#connect(address, peer, responseMs)
+        const connection = await this.#connect(address, peer, responseMs, onResponse)
         this.#closeIfUnused(connection)
         return connection.remotePeer.toString()
       } catch (error) {
@@ -61,6 +62,7 @@ export class Connector {
     address: string,
     peer: string | undefined,
     responseMs: number,
+    onResponse: () => void,
   ): Promise<Connection> {
     const { node, connections } = this.options
 
@@ -71,7 +73,9 @@ export class Connector {
 
     let respondedAt: number | undefined
     const onProgress = ({ type }: { readonly type: string }): void => {
-      if (type === respondedEvent) respondedAt = performance.now()
+      if (type !== respondedEvent) return
+      respondedAt = performance.now()
+      onResponse()
     }
 
     const timeout = new AbortController()

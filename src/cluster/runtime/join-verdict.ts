@@ -66,11 +66,10 @@ export function waitOf<Of extends Source>(facts: JoinFacts<Of>): Wait<Of> | unde
 }
 
 /** What a node that has not joined tells a neighbour. The facts must leave that neighbour out. */
-export function stageOf({ sources, seeds, isRestored, missesFarServer }: JoinFacts): Stage {
+export function stageOf({ sources, seeds }: JoinFacts): Stage {
   const isSending = ({ link, isAhead, isFeedMissing }: Source): boolean =>
     isAhead || (link === 'connected' && isFeedMissing)
-  const needsSeed = seeds === 'dialling' && (!isRestored || missesFarServer)
-  return needsSeed || sources.some(isSending) ? 'fetching' : 'searching'
+  return seeds === 'dialling' || sources.some(isSending) ? 'fetching' : 'searching'
 }
 
 const mayBringValues = ({ link, stage }: Source): boolean =>
@@ -79,7 +78,7 @@ const mayBringValues = ({ link, stage }: Source): boolean =>
 /** The less a node has, the longer it waits for an address that has not answered. */
 function awaitsSeed({ seeds, syncedWith, isRestored }: JoinFacts): boolean {
   if (syncedWith === 'none') return isRestored ? seeds === 'dialling' : seeds !== 'tried'
-  return syncedWith === 'starting' && !isRestored && seeds === 'dialling'
+  return syncedWith === 'starting' && seeds === 'dialling'
 }
 
 function isSearching({ sources, syncedWith, isSyncing }: JoinFacts): boolean {

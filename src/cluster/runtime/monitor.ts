@@ -59,6 +59,11 @@ export class Monitor {
     return [...this.#open.values()].filter(({ kind }) => isLibraryKind(kind)).length
   }
 
+  /** Whether this alarm has begun and is not over. */
+  isRaised(alarm: Pick<Condition, 'kind' | 'subject'>): boolean {
+    return this.#open.has(idOf({ ...alarm, severity: 'alarm' }))
+  }
+
   conditions(): Condition[] {
     const added = [...this.plugins.rules].flatMap((rule) => [...rule()])
     const symptoms = [...absencesOf(this.node), ...alarmSymptomsOf(this.node), ...added]
@@ -101,7 +106,7 @@ export class Monitor {
 
     const alarm: Condition = { ...condition, severity: 'alarm' }
     const isKnown =
-      this.#open.has(idOf(alarm)) || (this.#inherited.has(idOf(alarm)) && readiness.hasJoined)
+      this.isRaised(alarm) || (this.#inherited.has(idOf(alarm)) && readiness.hasJoined)
     const isOverdue = settings.clock.now() >= this.#startedAt + bootMs
     return isKnown || isOverdue ? alarm : condition
   }
@@ -146,7 +151,11 @@ export class Monitor {
 }
 
 /** A pending condition that becomes an alarm begins anew. */
-const idOf = ({ kind, subject, severity }: Condition): string => `${severity} ${kind} ${subject}`
+const idOf = ({
+  kind,
+  subject,
+  severity,
+}: Pick<Condition, 'kind' | 'subject' | 'severity'>): string => `${severity} ${kind} ${subject}`
 
 const byId = (conditions: readonly Condition[]): Map<string, Condition> =>
   new Map(conditions.map((each) => [idOf(each), each]))

@@ -2,7 +2,7 @@
 import { every, type Cancel, type Clock } from '../environment.ts'
 import type { Stage } from '../feed/messages.ts'
 import type { Diagnosis } from '../membership/connectivity/diagnosis.ts'
-import type { Seeds } from '../membership/connectivity/seeds.ts'
+import { handshakeMs, type Seeds } from '../membership/connectivity/seeds.ts'
 import type { FailureDetector } from '../membership/liveness/failure-detector.ts'
 import { hasEnded } from '../membership/liveness/health.ts'
 import { wanTimeoutRangeMs } from '../membership/liveness/timeouts.ts'
@@ -73,9 +73,16 @@ export class Readiness {
     return phrases[this.#wait.reason](places.slice(0, 3).join(', ') || 'the other servers')
   }
 
-  /** Whether this node has the values of its last run, and no newer ones are arriving. */
-  get isRestored(): boolean {
-    return this.parts.store.isRestored && this.#wait?.reason !== 'values'
+  /**
+   * Whether this node has the newest lasting values that it can get for now. Those of its last run
+   * suffice once a far server has had the time to connect, and has not.
+   */
+  get isReadable(): boolean {
+    const { store, clock } = this.parts
+    if (this.#wait?.reason !== 'far-server') return this.hasJoined
+
+    const isOverdue = clock.now() >= this.#startedAt + handshakeMs
+    return store.isRestored && isOverdue && this.#seedProgress([]) !== 'dialling'
   }
 
   /** What this node tells a neighbour. It expects nothing from that one, or both would wait. */

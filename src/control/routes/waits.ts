@@ -9,9 +9,6 @@ import { LampfieldError } from '../../model/error.ts'
 /** A connection that is silent for a minute is closed, here and by most proxies. */
 const joinMaxMs = 50_000
 
-/** A read gives a restarted node this long to reach another server. Then its disk answers. */
-const reconnectMs = 500
-
 /** Aborted when the client has gone. Its request must not begin after that. */
 export function clientSignal({ raw }: FastifyReply): AbortSignal {
   const gone = new AbortController()
@@ -25,23 +22,14 @@ export function untilJoined(node: Node, client: AbortSignal): Promise<void> {
 }
 
 export function untilReadable(node: Node, client: AbortSignal): Promise<void> {
-  return waitFor(
-    node,
-    client,
-    (waitedMs) => node.hasJoined() || (node.readiness.isRestored && waitedMs >= reconnectMs),
-  )
+  return waitFor(node, client, () => node.readiness.isReadable)
 }
 
-async function waitFor(
-  node: Node,
-  signal: AbortSignal,
-  isReady: (waitedMs: number) => boolean,
-): Promise<void> {
+async function waitFor(node: Node, signal: AbortSignal, isReady: () => boolean): Promise<void> {
   const beganAt = performance.now()
   const test = (): boolean => {
-    const waitedMs = performance.now() - beganAt
-    if (isReady(waitedMs)) return true
-    if (waitedMs < joinMaxMs) return false
+    if (isReady()) return true
+    if (performance.now() - beganAt < joinMaxMs) return false
 
     const message = `the node still waits for ${node.readiness.waitingFor}: try again in a minute`
     throw new LampfieldError('not-running', message)

@@ -67,6 +67,7 @@ describe('invariant 19: a new server of a branch is ready only with all 10,000 v
     { roundTripMs: 60, peers: ['server1'] },
     { roundTripMs: 600, peers: ['server1'] },
     { roundTripMs: 600, peers: [] },
+    { roundTripMs: 900, peers: ['server1'] },
   ])(
     'at $roundTripMs ms, if the second one has the seeds $peers',
     async ({ roundTripMs, peers }) => {
@@ -100,10 +101,31 @@ describe('invariant 19: servers that were killed during their first sync', () =>
   })
 })
 
+describe('invariant 19: servers of a branch that restart with their disks', () => {
+  test.for(['an outage', 'normal operation'])(
+    'are neither ready nor readable without newer values, after %s',
+    async (before) => {
+      const cluster = await startOffice(1)
+      const line = cluster.hub.line(['server3', 'server4'], { roundTripMs: 200, nat: true })
+      const branch = await cluster.add(2, { channels, peers: ['server1'] })
+      await cluster.pass(15_000)
+      line.isOut = before === 'an outage'
+      await cluster.pass(60_000)
+      for (const server of branch) await server.stop()
+
+      line.isOut = false
+      await cluster.servers[0]!.node.set(db, 'desk/new', 'Ann')
+      for (const server of branch) await server.start()
+      await cluster.waitFor(() => branch[0]!.node.readiness.isReadable)
+      expect(branch[0]!.node.get(db, 'desk/new')).toBe('Ann')
+    },
+  )
+})
+
 describe('all servers start at once', () => {
   test.for([
     ['start-new lan idle peer-frozen', 6000],
-    ['restart-all lan idle peer-frozen', 500],
+    ['restart-all lan idle peer-frozen', 6000],
     ['restart-all mesh-80ms idle complete', 4500],
     ['start-new mesh-300ms busy complete', 25_000],
   ] as const)('in the case "%s" they are ready within %i ms', async ([name, limitMs]) => {

@@ -1,6 +1,6 @@
 /** The dials that are under way, and how long an attempt waits for its address to respond. */
 import type { Clock } from '../../environment.ts'
-import { limits } from '../../network/limits.ts'
+import { handshakeTrips, limits } from '../../network/limits.ts'
 import type { Network } from '../../network/network.ts'
 import type { Telemetry } from '../../telemetry.ts'
 import type { Link } from '../liveness/link.ts'
@@ -24,9 +24,14 @@ export interface Dial {
   readonly responseMs: number
 }
 
+interface Progress {
+  readonly beganAt: number
+  /** How long its address took to respond. 0 until then. */
+  roundTripMs: number
+}
+
 export class Dials {
-  /** When each dial began. */
-  readonly #underWay = new Map<Dial, number>()
+  readonly #underWay = new Map<Dial, Progress>()
 
   constructor(
     private readonly network: Pick<Network, 'dial' | 'isArriving'>,
@@ -56,16 +61,32 @@ export class Dials {
    * A dial of a seed that lasts longer than its address may take to respond is in its handshake.
    */
   isInHandshake(seedAddress: string): boolean {
-    return [...this.#underWay].some(([{ addresses, peer, responseMs }, beganAt]) => {
-      if (peer !== undefined || !addresses.includes(seedAddress)) return false
-      return this.clock.now() > beganAt + responseMs + pauseMs.min
-    })
+    return this.#ofSeed(seedAddress).some(
+      ([{ responseMs }, { beganAt }]) => this.clock.now() > beganAt + responseMs + pauseMs.min,
+    )
+  }
+
+  /** Whether a seed has responded so slowly that its handshake cannot be expected to be over yet. */
+  isSlowHandshake(seedAddress: string): boolean {
+    return this.#ofSeed(seedAddress).some(
+      ([, { beganAt, roundTripMs }]) =>
+        this.clock.now() < beganAt + 1.25 * handshakeTrips * roundTripMs,
+    )
+  }
+
+  #ofSeed(address: string): [Dial, Progress][] {
+    return [...this.#underWay].filter(
+      ([{ addresses, peer }]) => peer === undefined && addresses.includes(address),
+    )
   }
 
   /** Resolves with the peer that is connected then. */
   async run(dial: Dial, now: number): Promise<string | undefined> {
-    this.#underWay.set(dial, now)
-    const connected = await this.network.dial(dial.addresses, dial.peer, dial.responseMs)
+    const progress = { beganAt: now, roundTripMs: 0 }
+    this.#underWay.set(dial, progress)
+    const connected = await this.network.dial(dial.addresses, dial.peer, dial.responseMs, () => {
+      progress.roundTripMs = this.clock.now() - now
+    })
     this.#underWay.delete(dial)
     this.telemetry.onDial(connected === undefined ? 'failed' : 'connected')
     return connected

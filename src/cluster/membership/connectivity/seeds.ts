@@ -17,8 +17,8 @@ const lookUpMs = { soon: 3000, usual: 30_000 }
 /** A name server that works answers within this time, also across a WAN link. */
 const answerMs = 1500
 
-/** A node that works completes its handshake within this time. A frozen one only accepts TCP. */
-const handshakeMs = 5500
+/** Unless its link is slow, a node completes a handshake in this time. A frozen one only accepts TCP. */
+export const handshakeMs = 5500
 
 export interface Seed extends Attempts {
   readonly address: string
@@ -80,10 +80,12 @@ export class Seeds {
    * frozen node or a silent name server.
    */
   isInFirstDial(neighbours: readonly string[]): boolean {
-    const isOpening = ({ peer, failures, addedAt, opensUntil }: Seed): boolean =>
-      peer === undefined
-        ? failures === 0 && this.clock.now() < addedAt + handshakeMs
-        : !neighbours.includes(peer) && this.clock.now() < opensUntil
+    const isOpening = ({ address, peer, failures, addedAt, opensUntil }: Seed): boolean => {
+      if (peer !== undefined) return !neighbours.includes(peer) && this.clock.now() < opensUntil
+      const isInTime =
+        this.clock.now() < addedAt + handshakeMs || this.dials.isSlowHandshake(address)
+      return failures === 0 && isInTime
+    }
     const isNew = ({ givenAt }: Name): boolean => this.clock.now() < givenAt + answerMs
     return this.#unresolved().some(isNew) || this.#hasConfigured(isOpening)
   }

@@ -62,6 +62,10 @@ export class HandOver {
     const others = memberlist.others()
     if (others.some((member) => this.#hasWrites(member))) return 0
 
+    // A server that has left can return, but never gets the writes of a temporary node.
+    const isTemporary = ({ description }: Member): boolean => description?.isTemporary !== false
+    if (isTemporary(memberlist.self) && !others.every(isTemporary)) return receipts.unconfirmedCount
+
     const isLast =
       others.length === 0
         ? seeds.all.every(({ peer }) => peer === memberlist.self.peer)
@@ -79,6 +83,8 @@ export class HandOver {
   async passOnWrites(): Promise<void> {
     const { memberlist, clock } = this.parts
     const asking = new Set<Member>()
+    // A test can await a stop without letting time pass. No receipt would ever arrive.
+    clock.ifStandsStill?.(() => this.#over.abort())
 
     while (this.owesWrites && !this.#over.signal.aborted) {
       for (const member of memberlist.neighbours()) {
@@ -104,7 +110,7 @@ export class HandOver {
     this.#over.abort()
   }
 
-  /** A simulated LAN delivers what is published. Tests there await a stop while time stands still. */
+  /** A simulated LAN delivers what is published. So a stop there needs no virtual time. */
   #hasWrites(member: Member): boolean {
     const { receipts, gossip, network } = this.parts
     if (receipts.hasConfirmedAll(member)) return true

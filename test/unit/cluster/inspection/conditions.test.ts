@@ -159,6 +159,18 @@ describe('a server and a standby pair, with their bridges', () => {
     expect(calls).toEqual([])
   })
 
+  test('keep the alarm of a stopped Asterisk while its node restarts', async () => {
+    const { cluster, single, start, calls } = await startSites()
+    single.asterisk.kill()
+    await cluster.pass(10_000)
+    expect(calls.splice(0).join()).toContain('remote-asterisk')
+
+    await single.stopNode({ returns: true })
+    await start(single)
+    await cluster.pass(20_000)
+    expect(calls.join()).not.toContain('remote-asterisk')
+  })
+
   test('name a stopped Asterisk until its partner takes over', async () => {
     const { cluster, single, active, standby } = await startSites()
     active.asterisk.kill()

@@ -98,6 +98,27 @@ describe('invariant 8: a clean stop with default options', () => {
     expect(warnings).toEqual([expect.stringMatching(/stops with 7 writes .* may be lost/)])
   })
 
+  test('warns if all servers left before a job wrote', async () => {
+    const { cluster, office, branch } = await startSites()
+    const { job, warnings } = await startJob(cluster)
+    await allAlive(cluster)
+    for (const server of [branch, office]) {
+      await server.stop()
+      await cluster.pass(500)
+    }
+
+    await write(job, 3)
+    await job.stop()
+    expect(warnings.join()).toContain('stops with 3 writes')
+  })
+
+  test('resolves behind a WAN link in a test that lets no time pass', async () => {
+    const { branch } = await startSites()
+    await write(branch, 1)
+    await branch.node.stop()
+    expect(branch.node.status).toBe('stopped')
+  })
+
   test('does not wait for a frozen server if another one has the values', async () => {
     const { cluster } = await startSites()
     const { job } = await startJob(cluster)
