@@ -1,4 +1,4 @@
 /**
  * The version in `package.json`, for programs that bundle this library too. A test compares both.
  */
-export const version = '0.7.2'
+export const version = '0.8.0'
