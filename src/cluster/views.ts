@@ -210,9 +210,9 @@ export interface Alarm {
     | 'stalled'
     | 'heartbeat-differs'
     | 'partner-missing'
-  /** Tells it from other alarms of its kind, and stays the same while it lasts. */
+  /** Distinguishes it from other alarms of its kind, and stays the same while it lasts. */
   readonly subject: string
-  /** What keeps this server from the others, in an alarm of the kind `alone`. */
+  /** Why this server cannot reach the others, in an alarm of the kind `alone`. */
   readonly cause?:
     | 'offline'
     | 'firewall'

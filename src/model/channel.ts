@@ -74,7 +74,7 @@ export interface StandardSchema<Value> {
   }
 }
 
-/** What `defineChannel` makes a channel of. */
+/** The argument of `defineChannel`. */
 export interface ChannelDefinition<Value, Summary = Value> extends Omit<
   Channel<Value, Summary>,
   'value' | 'reducer'

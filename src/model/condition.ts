@@ -10,7 +10,7 @@ export const severities = {
   pending: {
     failsCheck: true,
     meaning:
-      'This is normal after a start or a reboot. If it lasts for 90 seconds, it becomes an alarm.',
+      'This is normal after a start or a reboot. If it still holds 90 seconds after the start, it becomes an alarm.',
   },
   maintenance: {
     failsCheck: false,
@@ -34,7 +34,7 @@ const note = (meaning: string, remedy: string): Row => ({ severity: 'note', mean
 /** The kinds that the library also reports as `Alarm`s. Applications rely on this set. */
 const libraryKinds = {
   alone: alarm(
-    'This server knows of others, and reaches none.',
+    'This server cannot reach any of the servers that it knows.',
     'The message has the cause: a firewall, a wrong peer address, or another cluster key or name.',
   ),
   stalled: alarm(
@@ -101,12 +101,12 @@ export const conditionKinds = {
     'If that takes more than a minute, check the network to the other servers.',
   ),
   'reload-failed': alarm(
-    'The last reload was refused. The node runs with its earlier settings, and may not start again.',
-    'Correct it, and run "systemctl reload lampfield".',
+    'The last reload was refused. The node runs with its earlier settings, and its next start may fail.',
+    'Correct the configuration, and run "systemctl reload lampfield".',
   ),
   http: alarm(
     'The setting http is on, but the node cannot serve that address.',
-    'Fix it, and run "systemctl reload lampfield".',
+    'Correct the address or its token file, and run "systemctl reload lampfield".',
   ),
   ...libraryKinds,
   'server-left': note(
@@ -126,7 +126,7 @@ export type LibraryKind = keyof typeof libraryKinds
 
 export interface Condition {
   readonly kind: ConditionKind
-  /** Tells it from others of its kind. The message can change while it lasts, and this cannot. */
+  /** Distinguishes it from others of its kind. The message can change while it lasts, and this cannot. */
   readonly subject: string
   readonly severity: Severity
   /** The server that it concerns, and its name. */

@@ -11,7 +11,7 @@ export interface Entry<Value = unknown> {
   readonly time: number
 }
 
-/** At least one entry, each of another entity, sorted by entity ID. */
+/** At least one entry, each from a different entity, sorted by entity ID. */
 export type Entries<Value> = readonly [Entry<Value>, ...Entry<Value>[]]
 
 export const isSome = <Value>(entries: readonly Entry<Value>[]): entries is Entries<Value> =>

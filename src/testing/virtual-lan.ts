@@ -22,7 +22,7 @@ export interface Station {
 
 /**
  * The network of a virtual cluster. Connections deliver messages in order or lose them. A partition
- * stops messages at once, and each end notices it at another time.
+ * stops messages at once, and each end notices it at a different time.
  */
 export class VirtualLan {
   readonly #hosts = new Map<string, VirtualHost>()

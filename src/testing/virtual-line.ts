@@ -5,7 +5,7 @@
 import type { VirtualClock } from './virtual-clock.ts'
 
 export interface LineOptions {
-  /** Of the idle link. Default 40. */
+  /** The round-trip time of the idle link. Default 40. */
   readonly roundTripMs?: number
   /** In each direction. Default: any. */
   readonly kbitPerSecond?: number

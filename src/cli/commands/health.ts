@@ -59,7 +59,7 @@ export const healthCommands: readonly Command[] = [
   query({
     usage: 'bench',
     summary: 'Measure the latency to each server',
-    help: 'Measures how long a change takes to each connected server. It changes a Custom:lampfield-bench- device of this node, and removes it afterwards.',
+    help: 'Measures how long a change takes to reach each connected server. It changes a Custom:lampfield-bench- device of this node, and removes it afterwards.',
     options: { '--changes <number>': 'how many changes (default: 20)' },
     request: ({ client, options: { changes = '20' } }) =>
       client.roundTrips(wholeNumber(changes, 1, 1000)),

@@ -100,7 +100,7 @@ export const table = {
       'HOST:PORT',
       'none',
       unless('none', address),
-      'Where to serve the page, HTTP and metrics, such as 127.0.0.1:8090. Any address but loopback needs http_token_file.',
+      'Where to serve the web UI, the HTTP API and metrics, such as 127.0.0.1:8090. Any address but loopback needs http_token_file.',
     ),
     httpTokenFile: one(
       'FILE',
@@ -118,7 +118,7 @@ export const table = {
       'URL',
       'none',
       unless('none', webAddress),
-      'The public URL of the page of this server, if a proxy serves it: https://pbx1.example.com/lamps/. The pages of the other servers link to it.',
+      'The public URL of the web UI, if a proxy serves it: https://pbx1.example.com/lamps/. The web UIs of the other servers link to it.',
     ),
     publishEvent: words(
       'EVENT',

@@ -162,7 +162,7 @@ export function metricsPage(exposition: string): string {
 
 export function libraryPage(): string {
   return page(
-    'Reference of the library',
+    'Library API reference',
     'All that the package exports. [The library](../library.md) shows how to begin.',
     ...Object.entries({ lampfield: 'src/index.ts', 'lampfield/testing': 'src/testing.ts' }).flatMap(
       ([name, path]) => [
