@@ -433,8 +433,8 @@ describe('the libp2p network with a slow peer', () => {
       office.publish(`lamp ${performance.now()}`)
       return healthy.heard('lamp')
     }
-    // The wait is shorter than any timeout that would end the failed opening.
-    await expect.poll(isDelivered, { timeout: 15_000 }).toBe(true)
+    // By default, libp2p ends the failed opening after 10 s, so the wait must be shorter.
+    await expect.poll(isDelivered, { timeout: 8000 }).toBe(true)
   })
 
   it('accepts a peer while 199 others are in their handshake', async (t) => {
