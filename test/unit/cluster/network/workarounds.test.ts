@@ -1,0 +1,314 @@
+/** Each test fails without a workaround in the table of `src/cluster/network/README.md`. */
+import { once } from 'node:events'
+import net, { type AddressInfo } from 'node:net'
+import { pipeline } from 'node:stream'
+import { gossipsub } from '@chainsafe/libp2p-gossipsub'
+import type { Connection, Stream } from '@libp2p/interface'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { silentLog, systemClock } from '../../../../src/cluster/environment.ts'
+import { Connections } from '../../../../src/cluster/network/connections.ts'
+import { GossipTopic } from '../../../../src/cluster/network/gossip-topic.ts'
+import { createIdentity } from '../../../../src/cluster/network/identity.ts'
+import { Libp2pNetwork } from '../../../../src/cluster/network/libp2p-network.ts'
+import { createLibp2pNode, type Libp2pNode } from '../../../../src/cluster/network/libp2p-node.ts'
+import { limits } from '../../../../src/cluster/network/limits.ts'
+import { Telemetry } from '../../../../src/cluster/telemetry.ts'
+import { pass } from '../../../support/wait.ts'
+
+const telemetry = new Telemetry(silentLog, systemClock)
+const listen = ['/ip4/127.0.0.1/tcp/0']
+
+afterEach(() => {
+  vi.useRealTimers()
+  vi.restoreAllMocks()
+})
+
+async function createNode(pubsub = gossipsub()): Promise<Libp2pNode> {
+  const node = await createLibp2pNode({
+    identity: createIdentity(),
+    listen,
+    pubsub,
+    mdns: undefined,
+    gater: {},
+    privateNetwork: undefined,
+    telemetry,
+  })
+  onTestFinished(() => node.stop())
+  return node
+}
+
+/** The parts of a `Libp2pNetwork`, which hides its connections and streams. */
+interface Peer {
+  readonly id: string
+  readonly node: Libp2pNode
+  readonly topic: GossipTopic
+  readonly connections: Connections
+  readonly received: Uint8Array[]
+}
+
+async function startPeer(cluster = 'ours', pubsub?: ReturnType<typeof gossipsub>): Promise<Peer> {
+  const topic = new GossipTopic(cluster, telemetry)
+  const node = await createNode(pubsub ?? topic.service())
+  const connections = new Connections(node, '/ping', telemetry, () => {})
+  const received: Uint8Array[] = []
+  topic.listen(node, {
+    onConnect() {},
+    onDisconnect() {},
+    onMessage(data) {
+      received.push(data)
+      return true
+    },
+  })
+
+  await node.start()
+  node.services.pubsub.subscribe(cluster)
+  return { id: node.peerId.toString(), node, topic, connections, received }
+}
+
+/** Opens a new connection, even if the two have one. */
+async function connect(from: Peer, to: Peer): Promise<Connection> {
+  const connection = await from.node.dial(to.node.getMultiaddrs(), { force: true })
+  const areNeighbours = (): boolean =>
+    from.topic.isNeighbour(to.id) && to.topic.isNeighbour(from.id)
+  await expect.poll(areNeighbours, { interval: 5 }).toBe(true)
+  return connection
+}
+
+async function startPair(): Promise<{ a: Peer; b: Peer; connection: Connection }> {
+  const a = await startPeer()
+  const b = await startPeer()
+  return { a, b, connection: await connect(a, b) }
+}
+
+function publish({ topic, node }: Peer, bytes = 16): void {
+  topic.publish(node, Buffer.alloc(bytes, crypto.randomUUID()))
+}
+
+const isOutboundGossip = ({ protocol, direction }: Stream): boolean =>
+  direction === 'outbound' && protocol.startsWith('/meshsub/')
+
+const portOf = ({ node }: Peer): number => Number(String(node.getMultiaddrs()[0]).split('/')[4])
+
+describe('gossip', () => {
+  test('buffers at most 4 MB for a peer', async () => {
+    const { a, connection } = await startPair()
+    const stream = connection.streams.find(isOutboundGossip)!
+
+    // The peer cannot read before this turn of the event loop ends.
+    for (let count = 0; count < 6; count += 1) publish(a, 1_000_000)
+    await new Promise((resolve) => process.nextTick(resolve))
+
+    expect(stream.writeBufferLength).toBeLessThanOrEqual(4_000_000)
+  })
+
+  test('survives an oversized message', async () => {
+    const { a, b } = await startPair()
+    const publishOversized = async (): Promise<void> => publish(a, 2_100_000)
+    const [oversized] = await Promise.allSettled([publishOversized()])
+    publish(a)
+
+    await expect.poll(() => b.received.length).toBe(1)
+    expect(oversized).toMatchObject({ reason: expect.any(RangeError) })
+  })
+
+  test('reaches 14 peers on one address', async () => {
+    const hub = await startPeer()
+    const peers = await Promise.all(Array.from({ length: 14 }, () => startPeer()))
+    for (const peer of peers) await connect(peer, hub)
+    // gossipsub caches scores for one heartbeat.
+    await pass(300)
+
+    publish(hub)
+
+    await expect.poll(() => peers.filter(({ received }) => received.length > 0).length).toBe(14)
+  })
+
+  test('forwards to a grafted peer although the mesh is full', async () => {
+    const { a: author, b: hub } = await startPair()
+    for (let count = 0; count < 5; count += 1) await connect(await startPeer(), hub)
+    // The next heartbeat fills the mesh with these six.
+    await pass(400)
+    const neverGrafts = gossipsub({ globalSignaturePolicy: 'StrictNoSign', D: 0, Dlo: 0, Dout: 0 })
+    const late = await startPeer('ours', neverGrafts)
+    await connect(late, hub)
+
+    hub.topic.graft(late.id)
+
+    const isForwarded = (): boolean => {
+      publish(author)
+      return late.received.length > 0
+    }
+    await expect.poll(isForwarded, { timeout: 10_000 }).toBe(true)
+  })
+
+  test('ignores a peer of another cluster', async () => {
+    const ours = await startPeer()
+    const theirs = await startPeer('theirs')
+    const subscribed = new Promise((resolve) => {
+      ours.node.services.pubsub.addEventListener('subscription-change', resolve)
+    })
+
+    await theirs.node.dial(ours.node.getMultiaddrs())
+    await subscribed
+
+    expect(ours.topic.neighbourCount).toBe(0)
+  })
+
+  test('opens one stream when two dials cross', async () => {
+    const a = await startPeer()
+    const b = await startPeer()
+
+    await Promise.all([connect(a, b), connect(b, a)])
+    await pass(100)
+
+    for (const { node } of [a, b]) {
+      const streams = node.getConnections().flatMap((connection) => connection.streams)
+      expect(streams.filter(isOutboundGossip).length).toBe(1)
+    }
+  })
+
+  test('sends a burst in one write, without a window update', async () => {
+    const { a, b } = await startPair()
+    const write = vi.spyOn(net.Socket.prototype, 'write')
+    const isOfPair = ({ localPort, remotePort }: net.Socket): boolean =>
+      [localPort, remotePort].includes(portOf(b))
+
+    const writesOfBurst = async (): Promise<number> => {
+      write.mockClear()
+      b.received.length = 0
+      for (let count = 0; count < 20; count += 1) publish(a)
+      await vi.waitUntil(() => b.received.length === 20, { timeout: 10_000 })
+      return (write.mock.contexts as net.Socket[]).filter(isOfPair).length
+    }
+    // The first bursts can coincide with the messages that build the mesh.
+    await expect.poll(writesOfBurst).toBe(1)
+  })
+})
+
+describe('a libp2p node', () => {
+  test('does not listen before its start', async () => {
+    const node = await createNode()
+
+    expect(node.getMultiaddrs()).toEqual([])
+  })
+
+  test('leaves no timer after its stop', async () => {
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    const { node } = await startPeer()
+
+    await node.stop()
+    await vi.advanceTimersByTimeAsync(500)
+
+    expect(vi.getTimerCount()).toBe(0)
+  })
+
+  test('keeps its connections after a stall', async () => {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] })
+    const { connection } = await startPair()
+
+    // After a stall, timeouts expire before the process reads its sockets.
+    const stall = new AbortController()
+    vi.spyOn(AbortSignal, 'timeout').mockReturnValue(stall.signal)
+    vi.advanceTimersByTime(60_000)
+    stall.abort()
+    await pass(100)
+
+    expect(connection.status).toBe('open')
+  })
+
+  test('keeps no connection without gossip', async () => {
+    const { a, b, connection: first } = await startPair()
+    const second = await connect(a, b)
+    // Identify finishes on the second connection.
+    await pass(200)
+
+    first.abort(new Error('the link has failed'))
+
+    const isUnusable = (): boolean =>
+      second.status === 'open' && !second.streams.some(isOutboundGossip)
+    await expect.poll(isUnusable).toBe(false)
+  })
+
+  test('forgets a peer that has left', async () => {
+    const { a, b } = await startPair()
+    const isKnown = (): Promise<boolean> => a.node.peerStore.has(b.node.peerId)
+    await expect.poll(isKnown).toBe(true)
+
+    vi.useFakeTimers({ toFake: ['setTimeout'] })
+    a.connections.closeAll(b.id)
+    await vi.advanceTimersByTimeAsync(60_000)
+    vi.useRealTimers()
+
+    await expect.poll(isKnown).toBe(false)
+  })
+})
+
+describe('a dial', () => {
+  async function startNetwork(): Promise<Libp2pNetwork> {
+    const options = { cluster: 'ours', listen, mdns: false, clusterKeys: [], log: silentLog }
+    const network = new Libp2pNetwork(options)
+    await network.start(createIdentity(), {
+      onMessage: () => false,
+      onRequest: () => [],
+      onConnect() {},
+      onDisconnect() {},
+      onDiscover() {},
+    })
+    onTestFinished(() => network.stop())
+    return network
+  }
+
+  /** Returns another address of the peer, which accepts at once and forwards after the delay. */
+  async function startProxy(peer: Peer, delayMs = 0): Promise<string> {
+    const port = portOf(peer)
+    const proxy = net.createServer((socket) => {
+      setTimeout(() => pipeline(socket, net.connect(port, '127.0.0.1'), socket, () => {}), delayMs)
+    })
+    onTestFinished(() => void proxy.close())
+    await once(proxy.listen(0, '127.0.0.1'), 'listening')
+    return `/ip4/127.0.0.1/tcp/${(proxy.address() as AddressInfo).port}`
+  }
+
+  test('sets no timeout too short for the slowest link', async () => {
+    const network = await startNetwork()
+    const peer = await startPeer()
+    const timeout = vi.spyOn(AbortSignal, 'timeout')
+
+    await network.dial(peer.node.services.addresses.list())
+    await expect.poll(() => peer.node.services.pubsub.getPeers().length).toBe(1)
+
+    expect(timeout).toHaveBeenCalled()
+    expect(timeout.mock.calls.flat().filter((ms) => ms < limits.exchangeMs)).toEqual([])
+  })
+
+  test('waits for a slow handshake', async () => {
+    const network = await startNetwork()
+    const peer = await startPeer()
+
+    expect(await network.dial([await startProxy(peer, 600)], peer.id, 300)).toBe(peer.id)
+  })
+
+  test('skips a silent address', async () => {
+    const network = await startNetwork()
+    const peer = await startPeer()
+    const addresses = [await startProxy(peer), await startProxy(peer)]
+    // Loopback drops no packets, so the first attempt gets a socket that never connects.
+    const connectSocket = vi.spyOn(net, 'connect').mockReturnValueOnce(new net.Socket())
+    const startedAt = performance.now()
+
+    expect(await network.dial(addresses, peer.id, 300)).toBe(peer.id)
+    expect(performance.now() - startedAt).toBeLessThan(limits.stepMs / 2)
+    expect(connectSocket.mock.results[0]!.value).toMatchObject({ bytesWritten: 0 })
+  })
+
+  test('reuses the connection to an address', async () => {
+    const network = await startNetwork()
+    const { node } = await startPeer()
+    const connectSocket = vi.spyOn(net, 'connect')
+
+    await network.dial(node.services.addresses.list())
+    await network.dial(node.services.addresses.list())
+
+    expect(connectSocket).toHaveBeenCalledOnce()
+  })
+})
