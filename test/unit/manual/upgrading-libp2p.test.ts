@@ -1,0 +1,41 @@
+import { join, relative } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { filesIn, read } from '../../support/manual-pages.ts'
+
+const folder = 'src/cluster/network'
+const page = read(join(folder, 'README.md'))
+const rows = page
+  .split('\n')
+  .filter((line) => line.startsWith('| `'))
+  .map((line) => {
+    const [, where = '', , failingTest = ''] = line.split(/ *\| */)
+    return { where, failingTest }
+  })
+
+/** A cell has a link reference and a part of a title: `[network] "answers a ping"`. */
+function testExists(cell: string): boolean {
+  const [, label, title = ''] = /^\[([\w-]+)\] "(.+)"/.exec(cell) ?? []
+  const [, path] = new RegExp(`^\\[${label}\\]: (.+)`, 'm').exec(page) ?? []
+  if (path === undefined) return false
+
+  // The title of a parameterised test can be a key in its table of cases.
+  const titles = read(join(folder, path)).match(/(?<=^ *(?:test\(|it\()?')[^']+/gm) ?? []
+  return titles.some((each) => each.includes(title))
+}
+
+describe('the table of libp2p workarounds', () => {
+  test('names only tests that exist', () => {
+    const named = rows.map(({ failingTest }) => failingTest).filter((cell) => cell !== 'none')
+
+    expect(named.filter((cell) => !testExists(cell))).toEqual([])
+  })
+
+  test('lists exactly the files that have a Trap or are in workarounds/', () => {
+    const listed = rows.flatMap(({ where }) => where.match(/[\w/-]+\.ts/g) ?? [])
+    const files = filesIn(folder, '.ts')
+      .filter((path) => path.includes('/workarounds/') || read(path).includes('Trap:'))
+      .map((path) => relative(folder, path))
+
+    expect(new Set(listed)).toEqual(new Set(files))
+  })
+})
