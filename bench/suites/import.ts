@@ -1,9 +1,13 @@
 /** How late BLF lamps are while a large import shares a slow WAN link with them. */
+import { execFileSync } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Lan } from '../../test/support/lan.ts'
+import { Cleanup } from '../harness/cleanup.ts'
 import { Daemon } from '../harness/daemon.ts'
+import { NamespaceHost } from '../harness/namespace-host.ts'
 import { writePhoneBook } from '../harness/phone-book.ts'
-import { linkSettleMs, openSites, type Sites } from '../harness/sites.ts'
+import { linkSettleMs, openSites } from '../harness/sites.ts'
 import { counted, type Bench, type Row, type Suite } from '../harness/suite.ts'
 import { now, within } from '../harness/time.ts'
 
@@ -16,28 +20,66 @@ const lampTimeoutMs = 60_000
 /** Duplicates can still be on their way when the branch has all values. */
 const drainMs = 2000
 
+/** Two hosts with a slow link between them. */
+interface Hosts {
+  readonly office: NamespaceHost
+  readonly branch: NamespaceHost
+  /** What each has sent so far, with all headers. */
+  sentBytes(): { readonly office: number; readonly branch: number }
+}
+
 export const bulkImport: Suite = {
   title: `The daemon of a head office runs \`db import\` with ${counted(values, 'value')} (1.8 MB), and changes ${1000 / lampIntervalMs} BLF lamps a second. The WAN link to the daemon of a branch has ${kbitPerSecond / 1000} Mbit/s`,
   network: 'namespaces',
-  needs: ['perl'],
+  needs: ['perl', 'tc'],
 
   async run(bench) {
     for (const roundTripMs of roundTripsMs) {
       const row = bench.begin(`round trip of ${roundTripMs} ms`)
       await using sites = await openSites({ kbitPerSecond, roundTripMs })
-      await row.attempt(() => measureImport(bench, row, sites))
+      const { office, branch, link } = sites
+      const sentBytes = () => ({ office: link.bytes.down, branch: link.bytes.up })
+      await row.attempt(() => measureImport(bench, row, { office, branch, sentBytes }))
     }
+
+    const row = bench.begin('no delay, limited by `tc tbf`')
+    await using cleanup = new Cleanup()
+    const hosts = openShapedLan(cleanup)
+    await row.attempt(() => measureImport(bench, row, hosts))
   },
 }
 
-async function measureImport(bench: Bench, row: Row, sites: Sites): Promise<void> {
-  const file = writePhoneBook(sites.office.directory, values)
-  await using office = await Daemon.start(bench, sites.office)
-  await using branch = await Daemon.start(bench, sites.branch, office)
+/** A token bucket passes pings without delay, so the nodes take this link for a LAN. */
+function openShapedLan(cleanup: Cleanup): Hosts {
+  const [office, branch] = new Lan(cleanup, 2).hosts as [string, string]
+  const bucket = `rate ${kbitPerSecond}kbit burst 16kb latency 200ms`
+  runIn(office, `tc qdisc add dev eth0 root tbf ${bucket}`)
+
+  return {
+    office: new NamespaceHost('10.77.0.1', office),
+    branch: new NamespaceHost('10.77.0.2', branch),
+    sentBytes: () => ({ office: sentBytesOf(office), branch: sentBytesOf(branch) }),
+  }
+}
+
+function sentBytesOf(namespace: string): number {
+  const output = runIn(namespace, 'ip -json -stats link show eth0')
+  const [link] = JSON.parse(output) as [{ stats64: { tx: { bytes: number } } }]
+  return link.stats64.tx.bytes
+}
+
+function runIn(namespace: string, commandLine: string): string {
+  const args = ['netns', 'exec', namespace, ...commandLine.split(' ')]
+  return execFileSync('ip', args, { encoding: 'utf8' })
+}
+
+async function measureImport(bench: Bench, row: Row, hosts: Hosts): Promise<void> {
+  const file = writePhoneBook(hosts.office.directory, values)
+  await using office = await Daemon.start(bench, hosts.office)
+  await using branch = await Daemon.start(bench, hosts.branch, office)
   await sleep(linkSettleMs)
 
-  const carriedBytes = (): number => sites.link.bytes.up + sites.link.bytes.down
-  const bytesBefore = carriedBytes()
+  const before = hosts.sentBytes()
   const delaysMs = await lampDelaysDuring(office, branch, async () => {
     const startedAt = now()
     await office.run('db', 'import', file)
@@ -45,10 +87,12 @@ async function measureImport(bench: Bench, row: Row, sites: Sites): Promise<void
     row.add('until the branch has all (s)', (now() - startedAt) / 1000)
   })
   await sleep(drainMs)
+  const after = hosts.sentBytes()
 
   row.add('delay of a lamp (ms)', ...delaysMs)
   row.add('largest delay (ms)', Math.max(...delaysMs))
-  row.add('sent both ways, with all headers (MB)', (carriedBytes() - bytesBefore) / 1e6)
+  row.add('sent by the office (MB)', (after.office - before.office) / 1e6)
+  row.add('sent by the branch (MB)', (after.branch - before.branch) / 1e6)
 }
 
 /** Each delay is from the HTTP request to the writer until the event stream of the reader. */
