@@ -4,9 +4,9 @@
  * what either of them had at the first look.
  */
 import type { Buckets } from '../../model/crdt/buckets.ts'
+import { Differences } from '../../model/crdt/differences.ts'
 import type { SyncResponse } from '../feed/messages.ts'
 import type { DescribedMember } from '../membership/member.ts'
-import { Differences } from './differences.ts'
 import type { Finding } from './findings.ts'
 import type { Inspected } from './inspected.ts'
 

@@ -3,6 +3,7 @@
  * on their way make other keys differ each time, and a fault the same ones.
  */
 import type { ClusterState } from '../../model/cluster-state.ts'
+import { Differences } from '../../model/crdt/differences.ts'
 import { slotOf } from '../../model/state-digest.ts'
 import {
   answerInquiry,
@@ -11,7 +12,6 @@ import {
   type Inquiry,
   type Shown,
 } from '../replication/sync/state-inquiry.ts'
-import { Differences } from './differences.ts'
 import type { Finding } from './findings.ts'
 
 /** The maximum number of keys reported per channel. */
