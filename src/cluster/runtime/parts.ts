@@ -23,6 +23,7 @@ import { Receiver } from '../replication/receiver.ts'
 import { Replica } from '../replication/replica.ts'
 import { SyncClient } from '../replication/sync/client.ts'
 import { DigestExchange } from '../replication/sync/compat-0.4.ts'
+import { Descent } from '../replication/sync/descent.ts'
 import { Drain } from '../replication/sync/drain.ts'
 import { LastingExchange } from '../replication/sync/lasting-exchange.ts'
 import { Receipts } from '../replication/sync/receipts.ts'
@@ -93,8 +94,9 @@ export function createParts(settings: Settings, store: NodeStore, events: EventS
   const digests = new DigestExchange({ memberlist, states, lasting, clock, events })
   const bothSides = { memberlist, receiver, gossip, exchange, digests, receipts, clock, events }
   const server = new SyncServer({ ...bothSides, states })
-  const client = new SyncClient({ ...bothSides, detector, dialler, network, telemetry })
-  const scheduler = new SyncScheduler({ memberlist, detector, client, clock })
+  const descent = new Descent(memberlist, lasting, clock)
+  const client = new SyncClient({ ...bothSides, descent, detector, dialler, network, telemetry })
+  const scheduler = new SyncScheduler({ memberlist, detector, client, descent, clock })
   const drain = new Drain({ memberlist, detector, gossip, client, network, clock })
 
   const { seeds } = dialler

@@ -19,6 +19,7 @@ import { clockJitterMs } from '../lasting/expiry-clock.ts'
 import type { Receiver } from '../receiver.ts'
 import { knownHeartbeatOf } from './compat-0.2.ts'
 import type { DigestExchange } from './compat-0.4.ts'
+import type { Descent } from './descent.ts'
 import type { LastingExchange, News } from './lasting-exchange.ts'
 import type { Receipts } from './receipts.ts'
 import type { Inquiry } from './state-inquiry.ts'
@@ -47,6 +48,7 @@ export interface ClientParts {
   readonly receiver: Receiver
   readonly gossip: Pick<Gossip, 'signHead' | 'commitSoon'>
   readonly exchange: LastingExchange
+  readonly descent: Pick<Descent, 'choose' | 'onSynced'>
   readonly digests: DigestExchange
   readonly receipts: Receipts
   readonly network: Pick<Network, 'request'>
@@ -72,7 +74,7 @@ export class SyncClient {
     return hasMetCluster ? 'joined' : 'starting'
   }
 
-  /** Fetches all that a peer has and this node lacks. It never rejects. */
+  /** Fetches all that a peer has and this node lacks, unless `Descent` postpones it. It never rejects. */
   sync(peer: string, trigger: Trigger, inquiry: Inquiry = []): Promise<SyncResult> {
     return this.#run(peer, trigger, (sync) => this.#fetchAll(sync, inquiry))
   }
@@ -114,12 +116,16 @@ export class SyncClient {
   }
 
   async #fetchAll(sync: Sync, inquiry: Inquiry): Promise<SyncResponse> {
-    const { memberlist, receiver, exchange, clock } = this.parts
+    const { memberlist, receiver, exchange, descent, clock } = this.parts
     const header = await this.#ask(sync, { inquiry })
     // Most lasting values are in the feeds that have just arrived.
     if (header.differs === true) await receiver.applied()
 
-    const buckets = exchange.compareGroups(header.groups ?? [])
+    const responder = memberlist.find(sync.peer)
+    const differing = header.groups ?? []
+    const chosen =
+      responder === undefined ? differing : descent.choose(responder, sync.trigger, differing)
+    const buckets = exchange.compareGroups(chosen)
     if (buckets.length > 0) await this.#ask(sync, { buckets })
 
     this.#firstSyncAt ??= clock.now()
@@ -129,13 +135,14 @@ export class SyncClient {
   }
 
   #recordCompletion(member: Member, header: SyncResponse, tookMs: number): void {
-    const { detector, dialler, events } = this.parts
+    const { detector, dialler, descent, events } = this.parts
     if (!isSynced(member)) events.emit({ type: 'clock-moved' })
 
     member.sync.isAhead = false
     member.sync.stage = header.stage ?? 'joined'
     detector.onSynced(member, tookMs)
     dialler.onSynced(member)
+    descent.onSynced(member)
   }
 
   /** Yields the parts of a response. Whatever the network fails with becomes `peer-unreachable`. */

@@ -29,7 +29,7 @@ import { expiresAtOf } from '../lasting/compat-0.5.ts'
 import type { LastingValues } from '../lasting/lasting-values.ts'
 
 type Sums = NonNullable<SyncRequest['sums']>
-type Groups = NonNullable<SyncResponse['groups']>
+export type Groups = NonNullable<SyncResponse['groups']>
 type Buckets = NonNullable<SyncRequest['buckets']>
 
 /** With the largest values a part has 1.2 MB. */

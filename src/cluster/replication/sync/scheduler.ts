@@ -10,6 +10,7 @@ import { limits } from '../../network/limits.ts'
 import type { Trigger } from '../events.ts'
 import { clockJitterMs } from '../lasting/expiry-clock.ts'
 import type { SyncClient } from './client.ts'
+import { isRoutine, type Descent } from './descent.ts'
 
 /** Regular syncs compare lasting values and clocks, and measure the round trip. */
 const heartbeatsPerSync = 5
@@ -21,6 +22,7 @@ export interface SchedulerParts {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'silentMsOf' | 'isAwaited'>
   readonly client: Pick<SyncClient, 'sync'>
+  readonly descent: Pick<Descent, 'beginPeriod' | 'oldestPostponed'>
   readonly clock: Clock
 }
 
@@ -53,9 +55,8 @@ export class SyncScheduler {
   request(trigger: Trigger, peer: string | undefined = this.#nextNeighbour()): void {
     if (peer === undefined || this.#isStopped) return
 
-    // The first trigger stays, unless it asks for less than any other one.
     const earlier = this.#waiting.get(peer)
-    if (earlier === undefined || earlier === 'return') this.#waiting.set(peer, trigger)
+    if (earlier === undefined || rankOf(trigger) > rankOf(earlier)) this.#waiting.set(peer, trigger)
     this.#beginNext()
   }
 
@@ -92,10 +93,16 @@ export class SyncScheduler {
   tick(): void {
     this.#tickCount += 1
     if (this.#tickCount % heartbeatsPerSync !== 0) return
-    this.request('periodic')
+
+    const { memberlist, descent, clock } = this.parts
+    descent.beginPeriod()
+
+    // A postponed difference cannot wait until all other neighbours have had their turn.
+    for (const peer of new Set([this.#nextNeighbour(), descent.oldestPostponed?.peer])) {
+      if (peer !== undefined) this.request('periodic', peer)
+    }
 
     // A wrong clock delays expiries, so this node must soon learn when it has been set.
-    const { memberlist, clock } = this.parts
     for (const member of memberlist.neighbours()) {
       if (Math.abs(clockOffsetOf(member, clock)) > clockJitterMs) {
         this.request('clocks differ', member.peer)
@@ -162,4 +169,13 @@ export class SyncScheduler {
     this.#running.delete(peer)
     this.#beginNext()
   }
+}
+
+/**
+ * Of two triggers for one peer, the one that asks for more stays. A routine sync need not descend
+ * the hash tree. A return does, and any other one also makes the peer ask back.
+ */
+function rankOf(trigger: Trigger): number {
+  if (isRoutine(trigger)) return 0
+  return trigger === 'return' ? 1 : 2
 }

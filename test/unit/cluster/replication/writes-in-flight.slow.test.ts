@@ -1,0 +1,139 @@
+/** Anti-entropy tells writes in flight from real differences. */
+import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
+import { describe, expect, test } from 'vitest'
+import { SyncResponse } from '../../../../src/cluster/feed/messages.ts'
+import { changeResponses } from '../../../support/sync-faults.ts'
+
+const db = 'shared_db'
+const options = { channels: [db], peers: ['server1'] }
+/** The interval of periodic syncs. */
+const periodMs = 5000
+
+const bytesInto = ({ network }: VirtualServer): number => network.stats()['bytes_in']!
+const hasOrphan = ({ node }: VirtualServer): boolean => node.snapshot(db).has('orphan/1')
+
+function write({ node }: VirtualServer, first: number, count: number): void {
+  for (let number = first; number < first + count; number += 1) {
+    void node.set(db, `cidname/0171${5_000_000 + 17 * number}`, `Customer ${number * 7919}`)
+  }
+}
+
+/** Returns the bytes that each side has received. The nodes take the link for a LAN. */
+async function importAt(kbitPerSecond: number) {
+  const valueCount = 15_000
+  const cluster = new VirtualCluster({ seed: 1 })
+  cluster.hub.line(['server2'], { roundTripMs: 1, kbitPerSecond })
+  const [office, branch] = await cluster.add(2, options)
+  await cluster.pass(3 * periodMs - 1000)
+
+  for (let first = 0; first < valueCount; first += 500) {
+    write(office!, first, 500)
+    await cluster.pass(5)
+    await cluster.letRun(office!.node.drain())
+  }
+  await cluster.pass(2 * periodMs)
+
+  expect(branch!.node.snapshot(db).size).toBe(valueCount)
+  return { office: bytesInto(office!), branch: bytesInto(branch!) }
+}
+
+/** Changes the header of each response that the server reads. */
+function changeHeaders(
+  server: VirtualServer,
+  change: (header: SyncResponse) => SyncResponse,
+): void {
+  changeResponses(server, ([header, ...parts]) => [
+    SyncResponse.encode(change(SyncResponse.decode(header!))),
+    ...parts,
+  ])
+}
+
+/** The office has a value that is in no feed, and the branch lacks it. No sync shows that yet. */
+async function startWithHiddenDifference() {
+  const cluster = new VirtualCluster({ seed: 1 })
+  cluster.hub.line(['server3'], { roundTripMs: 80 })
+  const [office, author] = await cluster.add(2, options)
+  await author!.node.set(db, 'orphan/1', 'x')
+  await cluster.waitFor(() => hasOrphan(office!))
+  await author!.stop()
+
+  let isHidden = true
+  const [branch] = await cluster.add(1, options)
+  for (const server of [office!, branch!]) {
+    changeHeaders(server, (header) => (isHidden ? { ...header, groups: [] } : header))
+  }
+  await cluster.pass(3 * periodMs)
+
+  function reveal(): void {
+    expect(hasOrphan(branch!)).toBe(false)
+    isHidden = false
+  }
+  return { cluster, office: office!, branch: branch!, reveal }
+}
+
+/** Overwrites 1,000 keys in turn, this many every 20 ms. */
+function keepWriting(server: VirtualServer, count: number, step = 0): void {
+  for (let number = step * count; number < (step + 1) * count; number += 1) {
+    void server.node.set(db, `${server.name}/${number % 1000}`, `${number}`)
+  }
+  server.cluster.clock.after(20, () => keepWriting(server, count, step + 1))
+}
+
+describe('an import across a narrow link', () => {
+  test('sends no values back to their author', async () => {
+    const narrow = await importAt(2000)
+
+    expect(narrow.office / narrow.branch).toBeLessThan(0.01)
+  })
+})
+
+describe('invariant 1: a real difference is repaired', () => {
+  test('by the next periodic sync in an idle cluster', async () => {
+    const { cluster, branch, reveal } = await startWithHiddenDifference()
+
+    reveal()
+    await cluster.pass(periodMs + 1000)
+    expect(hasOrphan(branch)).toBe(true)
+  })
+
+  test('within three periodic syncs while both servers write steadily', async () => {
+    const { cluster, office, branch, reveal } = await startWithHiddenDifference()
+    keepWriting(office, 2)
+    keepWriting(branch, 2)
+    await cluster.pass(periodMs)
+
+    reveal()
+    await cluster.pass(3 * periodMs + 1000)
+    expect(hasOrphan(branch)).toBe(true)
+  })
+
+  test('within about a minute if no group ever differs in the same way twice', async () => {
+    const { cluster, office, branch, reveal } = await startWithHiddenDifference()
+    // The checksums look like this when thousands of writes are always in flight.
+    const randomSum = (): number => Math.floor(cluster.random() * 2 ** 32)
+    for (const server of [office, branch]) {
+      keepWriting(server, 2)
+      changeHeaders(server, (header) => ({
+        ...header,
+        groups: header.groups!.map((each) => ({ ...each, sums: each.sums.map(randomSum) })),
+      }))
+    }
+    await cluster.pass(periodMs)
+
+    reveal()
+    await cluster.pass(13 * periodMs)
+    expect(hasOrphan(branch)).toBe(true)
+  })
+
+  test.for(['office', 'branch'] as const)('at once by a check on the busy %s', async (name) => {
+    const sites = await startWithHiddenDifference()
+    keepWriting(sites.office, 4)
+    await sites.cluster.pass(periodMs + 1000)
+
+    sites.reveal()
+    const checked = sites[name].node.check()
+    await sites.cluster.pass(1000)
+    expect(hasOrphan(sites.branch)).toBe(true)
+    await sites.cluster.letRun(checked)
+  })
+})
