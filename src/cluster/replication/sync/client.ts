@@ -166,7 +166,7 @@ export class SyncClient {
     const { mark } = receipts
     const member = memberlist.find(peer)
     const askedAt = clock.now()
-    const request = { ...this.#request(member, askedAt), isReturn: trigger === 'return', ...fields }
+    const request = { ...this.#request(member, trigger, askedAt), ...fields }
 
     let header: SyncResponse | undefined
     let lastingPartsLeft = 0
@@ -198,7 +198,7 @@ export class SyncClient {
     return header
   }
 
-  #request(asked: OtherMember | undefined, now: number): Required<SyncRequest> {
+  #request(asked: OtherMember | undefined, trigger: Trigger, now: number): Required<SyncRequest> {
     const { memberlist, gossip, exchange, digests } = this.parts
     const own = memberlist.self.feed
     const others = memberlist.others()
@@ -213,12 +213,13 @@ export class SyncClient {
       versions: [{ peer: own.peer, length: own.length }, ...copies],
       lasting: asked === undefined ? [] : digests.askWith(asked),
       // At the first sync the pings have not decided yet, and a link can have little bandwidth.
-      deflate: asked?.health.link?.isNear === false,
+      // A periodic response repeats the updates that wait in the queue of a link, also a near one.
+      deflate: asked?.health.link?.isNear === false || trigger === 'periodic',
       missed: others.filter(({ status }) => status === 'dead').map(({ peer }) => peer),
       overdue: others.filter((member) => isOverdue(member, now)).map(({ peer }) => peer),
       sums: exchange.sums(),
       buckets: [],
-      isReturn: false,
+      isReturn: trigger === 'return',
       inquiry: [],
     }
   }

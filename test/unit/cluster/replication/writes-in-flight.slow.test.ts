@@ -85,6 +85,13 @@ describe('an import across a narrow link', () => {
 
     expect(narrow.office / narrow.branch).toBeLessThan(0.01)
   })
+
+  test('takes hardly more bytes than across a fast link', async () => {
+    const narrow = await importAt(2000)
+    const fast = await importAt(1_000_000)
+
+    expect(narrow.branch / fast.branch).toBeLessThan(1.05)
+  })
 })
 
 describe('invariant 1: a real difference is repaired', () => {
