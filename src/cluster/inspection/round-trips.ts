@@ -1,6 +1,6 @@
 /** Measures how long a change takes to reach each neighbour. */
 import type { Member } from '../membership/member.ts'
-import { lengthIn } from '../replication/sync/client.ts'
+import { hasCaughtUp } from '../replication/sync/client.ts'
 import type { RoundTripReport } from '../views.ts'
 import type { Inspected } from './inspected.ts'
 
@@ -59,7 +59,7 @@ async function confirms(node: Inspected, member: Member, deadline: number): Prom
   while (member.isConnected && node.settings.clock.now() < deadline) {
     const result = await node.client.sync(member.peer, 'round trip')
     if (result.kind === 'failed') return false
-    if (!own.hasChanges && lengthIn(result.header, own.peer) >= own.length) return true
+    if (hasCaughtUp(result.header, own)) return true
   }
   return false
 }

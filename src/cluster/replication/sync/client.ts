@@ -7,6 +7,7 @@ import type { Clock } from '../../environment.ts'
 import type { EventSink } from '../../event-queue.ts'
 import { decompress, UndecodableError } from '../../feed/codec.ts'
 import { PassedOn, SyncRequest, SyncResponse } from '../../feed/messages.ts'
+import type { OwnFeed } from '../../feed/own-feed.ts'
 import type { Dialler } from '../../membership/connectivity/dialler.ts'
 import type { FailureDetector } from '../../membership/liveness/failure-detector.ts'
 import { isSynced, type Member, type OtherMember } from '../../membership/member.ts'
@@ -326,6 +327,10 @@ export class SyncClient {
 /** How many updates of a peer's feed the responding node has. */
 export const lengthIn = ({ feeds }: SyncResponse, peer: string): number =>
   feeds.find((feed) => feed.peer === peer)?.length ?? 0
+
+/** Whether the responding node has all changes that this node has made so far. */
+export const hasCaughtUp = (header: SyncResponse, own: OwnFeed): boolean =>
+  !own.hasChanges && lengthIn(header, own.peer) >= own.length
 
 /** Whether this node wants evidence of life of a member that it does not take for dead. */
 function isOverdue({ status, isConnected, health }: Member, now: number): boolean {

@@ -11,7 +11,7 @@ import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import type { Network } from '../../network/network.ts'
 import type { Gossip } from '../gossip.ts'
-import { lengthIn, type SyncClient } from './client.ts'
+import { hasCaughtUp, type SyncClient } from './client.ts'
 import type { Receipts } from './receipts.ts'
 
 /** A neighbour gets this time to fetch what it lacks, before it is asked again. */
@@ -143,8 +143,8 @@ export class HandOver {
     while (!this.#over.signal.aborted && member.isConnected && member.status === 'alive') {
       const result = await client.sync(member.peer, 'hand-over')
       if (result.kind === 'completed') {
-        const hasFeed = !own.hasChanges && lengthIn(result.header, own.peer) >= own.length
-        if (hasFeed && result.header.differs !== true) return
+        const { header } = result
+        if (hasCaughtUp(header, own) && header.differs !== true) return
       }
       await pause(clock, pauseMs, this.#over.signal)
     }
