@@ -49,7 +49,7 @@ export interface ClientParts {
   readonly receiver: Receiver
   readonly gossip: Pick<Gossip, 'signHead' | 'commitSoon'>
   readonly exchange: LastingExchange
-  readonly descent: Pick<Descent, 'choose' | 'onSynced'>
+  readonly descent: Pick<Descent, 'choose' | 'onSynced' | 'onFailed'>
   readonly digests: DigestExchange
   readonly receipts: Receipts
   readonly network: Pick<Network, 'request'>
@@ -94,7 +94,7 @@ export class SyncClient {
     trigger: Trigger,
     fetch: (sync: Sync) => Promise<SyncResponse>,
   ): Promise<SyncResult> {
-    const { memberlist, clock, telemetry } = this.parts
+    const { memberlist, descent, clock, telemetry } = this.parts
     const sync = { peer, trigger, beganAt: clock.now(), bytes: 0 }
     const summary = (): string => {
       const tookMs = Math.round(clock.now() - sync.beganAt)
@@ -106,6 +106,8 @@ export class SyncClient {
       telemetry.onSync('completed', summary())
       return { kind: 'completed', header }
     } catch (error) {
+      descent.onFailed(peer, trigger)
+
       const label = memberlist.labelOf(peer)
       if (error instanceof UndecodableError) telemetry.onDrop('undecodable', label)
       if (!(error instanceof LampfieldError)) telemetry.onBug(`a sync with ${label}`, error)

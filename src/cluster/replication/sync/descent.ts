@@ -74,6 +74,12 @@ export class Descent {
     this.#views.set(member, this.memberlist.view)
   }
 
+  /** Unless the failed sync was routine, the next one descends at once in its place. */
+  onFailed(peer: string, trigger: Trigger): void {
+    const member = this.memberlist.find(peer)
+    if (member !== undefined && !isRoutine(trigger)) this.#views.delete(member)
+  }
+
   /** Takes the channels that differ in a response, and returns those to descend into now. */
   choose(member: Member, trigger: Trigger, differing: Groups): Groups {
     // A join or a healed partition brings values that are in no feed, also through a relay.

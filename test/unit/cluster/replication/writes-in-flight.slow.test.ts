@@ -2,7 +2,7 @@
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { SyncResponse } from '../../../../src/cluster/feed/messages.ts'
-import { changeResponses } from '../../../support/sync-faults.ts'
+import { changeResponses, cutOffSync } from '../../../support/sync-faults.ts'
 
 const db = 'shared_db'
 const options = { channels: [db], peers: ['server1'] }
@@ -129,6 +129,18 @@ describe('invariant 1: a real difference is repaired', () => {
 
     reveal()
     await cluster.pass(13 * periodMs)
+    expect(hasOrphan(branch)).toBe(true)
+  })
+
+  test('by the next periodic sync if those of a new connection were cut off', async () => {
+    const { cluster, office, branch, reveal } = await startWithHiddenDifference()
+    keepWriting(office, 4)
+    await cluster.pass(periodMs + 1000)
+
+    for (const server of [office, branch]) cutOffSync(server, 0)
+    branch.network.disconnect(office.network.peer)
+    reveal()
+    await cluster.pass(periodMs)
     expect(hasOrphan(branch)).toBe(true)
   })
 
