@@ -56,7 +56,7 @@ export class SyncScheduler {
     if (peer === undefined || this.#isStopped) return
 
     const earlier = this.#waiting.get(peer)
-    if (earlier === undefined || rankOf(trigger) > rankOf(earlier)) this.#waiting.set(peer, trigger)
+    this.#waiting.set(peer, earlier === undefined ? trigger : mergeTriggers(earlier, trigger))
     this.#beginNext()
   }
 
@@ -172,10 +172,11 @@ export class SyncScheduler {
 }
 
 /**
- * Of two triggers for one peer, the one that asks for more stays. A routine sync need not descend
- * the hash tree. A return does, and any other one also makes the peer ask back.
+ * One sync serves both triggers, so it must do what either asks for. A routine sync need not descend
+ * the hash tree, and a return does not make the peer ask back. Any other sync does both.
  */
-function rankOf(trigger: Trigger): number {
-  if (isRoutine(trigger)) return 0
-  return trigger === 'return' ? 1 : 2
+function mergeTriggers(earlier: Trigger, later: Trigger): Trigger {
+  const full = [earlier, later].find((trigger) => trigger !== 'return' && !isRoutine(trigger))
+  if (full !== undefined) return full
+  return isRoutine(earlier) === isRoutine(later) ? earlier : 'lasting values differ'
 }
