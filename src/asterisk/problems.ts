@@ -67,8 +67,9 @@ export function* remoteProblems(node: Node): Generator<Symptom> {
     const { name, entity } = member
     const state = asteriskOf(member)
     if (state === 'connected' || state === 'none') continue
-    if (others.some((other) => other !== member && other.entity === entity && mayBeActive(other)))
+    if (others.some((other) => other !== member && other.entity === entity && mayBeActive(other))) {
       continue
+    }
 
     const about = {
       kind: 'remote-asterisk',
