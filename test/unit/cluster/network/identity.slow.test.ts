@@ -1,13 +1,14 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
+import { generatePrivateKey } from '../../../../src/cluster/network/identity.ts'
 
 test('a garbage collection while the key of a node is exported does not hang its start', async () => {
   // With a small heap and many exports, some collection falls into one of them.
   const program = `
-    import { generatePrivateKey } from './src/cluster/network/identity.ts'
+    import { ${generatePrivateKey.name} as generate } from './src/cluster/network/identity.ts'
     for (let keys = 0; keys < 300; keys += 1) {
-      const key = generatePrivateKey()
+      const key = generate()
       for (let exports = 0; exports < 300; exports += 1) key.export({ format: 'jwk' })
     }
     console.log('done')`
