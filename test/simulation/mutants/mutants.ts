@@ -41,13 +41,14 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'Math.max(clock.wallMs(), store.incarnation + 1)',
       replace: 'clock.wallMs()',
       servers: 3,
-      seed: 13,
+      seed: 47,
     },
     {
       name: 'a feed counts before it is complete',
       invariant: 4,
       find: 'isLive(member) && isUsable(member)',
       replace: 'isLive(member)',
+      seed: 2,
     },
     {
       name: 'a newer heartbeat does not refute a suspicion',
@@ -94,7 +95,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       replace:
         "if (via === 'sync') events.emit({ type: 'sync-wanted', peer: from, trigger: 'gap' }); else if (true) return;",
       servers: 3,
-      seed: 26,
+      seed: 29,
     },
     {
       name: 'updates are applied without a look at their hash',
@@ -123,7 +124,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'this.#changing.length === 0 ? feed.alone',
       replace: 'true ? feed.alone',
       servers: 3,
-      seed: 4,
+      seed: 8,
     },
     {
       name: 'an acknowledged value is not on disk',
@@ -137,7 +138,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'if (wasLive && !isLive) this.#liveCount -= 1',
       replace: '',
       servers: 3,
-      seed: 8,
+      seed: 20,
     },
     {
       name: 'the newest value of another server is not on disk',
@@ -152,7 +153,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: 'this.#noticeRollback(header)',
       replace: '',
       servers: 3,
-      seed: 14,
+      seed: 19,
     },
     {
       name: 'what a machine published before it was set back counts again',
@@ -160,7 +161,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: '&& Buffer.compare(head.hash, announced.hash) === 0',
       replace: '',
       servers: 3,
-      seed: 3,
+      seed: 4,
     },
     {
       name: 'a server can add names beyond the limit of entries',
@@ -168,7 +169,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       find: '!this.fullMembers().includes(self)',
       replace: 'true',
       servers: 3,
-      seed: 4,
+      seed: 18,
     },
     {
       name: 'a wrong clock is not named',
@@ -286,14 +287,14 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 12,
       find: "loser.kind === 'deletion' || isCopy(loser, winner)",
       replace: 'true',
-      seed: 16,
+      seed: 54,
     },
     {
       name: 'a new write can be older than a forgotten deletion',
       invariant: 13,
       find: '?? 0, horizon)',
       replace: '?? 0)',
-      seed: 62,
+      seed: 89,
     },
     {
       name: 'the expiry is no part of the entry',
@@ -306,14 +307,14 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 13,
       find: 'expiresAt - this.#bases.earliest',
       replace: 'expiresAt - this.#bases.own',
-      seed: 89,
+      seed: 103,
     },
     {
       name: 'a node relays only its own channels',
       invariant: 1,
       find: 'this.#registers.size < channelsMax',
       replace: 'this.parts.states.has(channel)',
-      seed: 32,
+      seed: 36,
     },
     {
       name: 'the time of a value begins when its message arrives',
@@ -327,7 +328,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 16,
       find: 'expiresAtOf(ttl, entry.time, estimateOnDisk(ttl, kept))',
       replace: 'this.parts.clock.wallMs() + ttl.ms',
-      seed: 28,
+      seed: 30,
     },
     {
       name: 'a clock that is corrected leaves the values as they were',
@@ -360,7 +361,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
     {
       name: 'a new server does not tell its neighbours that it is fetching',
       invariant: 19,
-      find: "needsSeed || sources.some(isSending) ? 'fetching'",
+      find: "seeds === 'dialling' || sources.some(isSending) ? 'fetching'",
       replace: "false ? 'fetching'",
       seed: 2,
     },
@@ -369,6 +370,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 1,
       find: 'if (buckets.length > 0) await',
       replace: 'if (false) await',
+      seed: 2,
     },
   ],
   scenes: [
