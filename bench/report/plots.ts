@@ -7,6 +7,8 @@ import { format, summarise, type Summary } from './statistics.ts'
 
 const width = 900
 const fontSize = 13
+/** A line through two points would suggest a trend that was not measured. */
+const curvePointsMin = 3
 const blue = '#3b82f6'
 const orange = '#d97706'
 
@@ -35,7 +37,8 @@ export function plotOf(result: Result): string {
   } = result
   if (timeline !== undefined) return figureOf([timelinePanel(timeline)], 1)
 
-  const isCurve = axis !== undefined && result.rows.length > 1
+  const isCurve =
+    axis !== undefined && new Set(result.rows.map(({ name }) => name)).size >= curvePointsMin
   const labelLength = Math.max(...result.rows.map((row) => labelOf(row).length))
   const panels = measures.map((measure) => {
     const points = pointsOf(result, measure)
@@ -88,11 +91,11 @@ function rowsPanel(measure: string, points: readonly Point[], labelLength: numbe
   const text = ({ median }: Point): string => format(median)
 
   return {
-    height: 70 + 22 * points.length,
+    height: 70 + 34 * points.length,
     marginTop: 16,
     marginLeft: 20 + 0.6 * fontSize * labelLength,
     marginRight: 70,
-    x: { ...horizontal.scale, grid: true },
+    x: { ...horizontal.scale, grid: true, insetLeft: 20 },
     y: { domain: points.map(labelOf), label: null },
     marks: [
       horizontal.mark,
@@ -100,7 +103,7 @@ function rowsPanel(measure: string, points: readonly Point[], labelLength: numbe
       Plot.frame({ anchor: 'bottom' }),
       Plot.ruleY(points, { y: labelOf, x1: 'low', x2: 'high', ...spreadBar }),
       Plot.dot(points, { y: labelOf, x: 'median', fill: colourOf, r: 4 }),
-      Plot.text(points, { y: labelOf, x: 'high', text, textAnchor: 'start', dx: 9 }),
+      Plot.text(points, { y: labelOf, x: 'median', text, dy: -12 }),
     ],
   }
 }

@@ -130,7 +130,7 @@ function resultOf(name: string, samples = [1], baseline?: string): Result {
     axis: { label: 'nodes', scale: 'log' },
   } as const
   const result = new Result(name, suite, { seed: 1, heartbeatMs: 1000, isQuick: true })
-  for (const row of ['2 nodes', '4 nodes']) {
+  for (const row of ['2 nodes', '4 nodes', '8 nodes']) {
     result.add({ name: row, baseline }, 'time (ms)', samples)
   }
   return result
