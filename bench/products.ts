@@ -1,7 +1,8 @@
 import { automerge } from './products/automerge.ts'
 import { corosync, corosyncPacked } from './products/corosync.ts'
 import { kamailio } from './products/kamailio.ts'
-import { lampfield, lampfieldDaemon } from './products/lampfield.ts'
+import { lampfieldDaemon } from './products/lampfield-daemon.ts'
+import { lampfield, lampfieldWithServer } from './products/lampfield.ts'
 import { libp2pStream } from './products/libp2p-stream.ts'
 import { nats } from './products/nats.ts'
 import type { Product } from './products/product.ts'
@@ -12,6 +13,7 @@ import { yWebsocket } from './products/y-websocket.ts'
 export const products: Readonly<Record<string, Product>> = {
   Lampfield: lampfield,
   'Lampfield daemon': lampfieldDaemon,
+  'Lampfield with history and metrics': lampfieldWithServer,
   'bare libp2p stream': libp2pStream,
   corosync,
   'corosync, many changes in a message': corosyncPacked,
@@ -25,5 +27,5 @@ export const products: Readonly<Record<string, Product>> = {
 
 /** Earlier names that `--product` still accepts. */
 export const productAliases: ReadonlyMap<string, string> = new Map([
-  ['Lampfield as the program', 'Lampfield daemon'],
+  ['Lampfield as the program', 'Lampfield with history and metrics'],
 ])

@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Place } from '../products/product.ts'
+import { executableOf } from './build.ts'
 import type { Host, ResultOf } from './host.ts'
 import { NamespaceHost, serverAddress, tls } from './namespace-host.ts'
 import { sum } from './numbers.ts'
@@ -165,6 +166,7 @@ export class Cluster implements AsyncDisposable {
       server: serverAddress,
       tls,
       lampfield: this.#lampfield,
+      executable: executableOf(this.#lampfield),
     }
   }
 }

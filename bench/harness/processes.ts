@@ -49,9 +49,14 @@ export function memoryOf(pid: number): Memory {
 export function largestResidentBytes(): number {
   // tsx runs esbuild to compile the bench.
   const all = otherProcesses().filter(({ name }) => name !== 'esbuild')
-  const daemons = all.filter(({ name }) => name !== basename(process.execPath))
+  const daemons = all.filter(({ pid }) => !isWorker(pid))
   const chosen = daemons.length > 0 ? daemons : all
   return Math.max(...chosen.flatMap(({ pid }) => unlessExited(() => memoryOf(pid).residentBytes)))
+}
+
+function isWorker(pid: number): boolean {
+  const commandLines = unlessExited(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1'))
+  return commandLines.some((line) => line.includes('/worker.mjs'))
 }
 
 function otherProcesses(): { pid: number; name: string }[] {

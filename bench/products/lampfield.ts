@@ -24,10 +24,10 @@ export const lampfield: Product = {
 }
 
 /**
- * The parts of the daemon that a change passes, inside the worker: the data directory, the HTTP
- * server with its history and metrics, and the settings of the garbage collector.
+ * The library with the daemon's data directory, history, metrics and settings of the garbage
+ * collector. It runs inside the worker, and no change passes through HTTP.
  */
-export const lampfieldDaemon: Product = {
+export const lampfieldWithServer: Product = {
   ...lampfield,
   reportsFailure: false,
 

@@ -21,6 +21,8 @@ export interface Place {
   readonly tls: { readonly certificate: string; readonly key: string }
   /** The path of the built library. */
   readonly lampfield: string
+  /** The path of the built `lampfield` command. */
+  readonly executable: string
   readonly group?: Group
   /** Whether Lampfield finds its peers by mDNS. Otherwise it gets their addresses. */
   readonly mdns?: boolean

@@ -1,0 +1,80 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, rmSync, writeFileSync } from 'node:fs'
+import { get, type IncomingMessage } from 'node:http'
+import { connect, type Socket } from 'node:net'
+import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { OnValue, Place, Product, Publish } from './product.ts'
+
+type StreamEvent =
+  | { readonly type: 'change'; readonly key: string; readonly after?: string | null }
+  | { readonly type: 'snapshot'; readonly values: readonly { key: string; value: string }[] }
+  | { readonly type: 'reset' | 'end' }
+
+/** `lampfield start` as a process. The worker is an HTTP client on its control socket. */
+export const lampfieldDaemon: Product = {
+  encryption: 'cluster key, noise',
+  storedBy: 'every node',
+  supportsBursts: true,
+  reportsFailure: true,
+
+  async join(place, onValue) {
+    const socketPath = await startDaemon(place)
+    await subscribe(socketPath, onValue)
+    return publisherOn(socketPath)
+  },
+}
+
+/** Returns the path of the control socket. The daemon is killed with the worker. */
+async function startDaemon({ number, addresses, directory, executable }: Place): Promise<string> {
+  const configuration = `${directory}/lampfield.conf`
+  const peers = addresses.slice(0, number).map((address) => `peer = ${address}`)
+  const settings = ['[general]', `name = node${number}`, 'key_file = key', 'log_level = error']
+  writeFileSync(configuration, `${[...settings, ...peers].join('\n')}\n`)
+  writeFileSync(`${directory}/key`, '01'.repeat(32), { mode: 0o600 })
+
+  // A killed daemon leaves its socket behind.
+  const socketPath = `${directory}/control.sock`
+  rmSync(socketPath, { force: true })
+
+  const daemon = spawn(process.execPath, [executable, 'start', '--config', configuration], {
+    env: { PATH: process.env['PATH'], LAMPFIELD_DATA_DIR: directory },
+    stdio: ['ignore', 'ignore', 'inherit'],
+  })
+  while (!existsSync(socketPath)) {
+    const status = daemon.exitCode ?? daemon.signalCode
+    if (status !== null) throw new Error(`the daemon exited with ${status}`)
+    await sleep(50)
+  }
+  return socketPath
+}
+
+async function subscribe(socketPath: string, onValue: OnValue): Promise<void> {
+  const path = '/api/v1/events?types=change&channel=device_state&snapshot=true&gatherMs=0'
+  const [events] = (await once(get({ socketPath, path }), 'response')) as [IncomingMessage]
+  if (events.statusCode !== 200) throw new Error(`GET ${path} returned ${events.statusCode}`)
+
+  createInterface(events).on('line', (line) => {
+    if (!line.startsWith('data: ')) return
+
+    const event = JSON.parse(line.slice('data: '.length)) as StreamEvent
+    if (event.type === 'change') onValue(event.key, event.after ?? undefined)
+    if (event.type === 'snapshot') {
+      for (const { key, value } of event.values) onValue(key, value)
+    }
+  })
+}
+
+/** Pipelines a request for each change. The HTTP client of Node.js would wait for each response. */
+function publisherOn(socketPath: string): Publish {
+  let socket: Socket | undefined
+
+  return (key, value) => {
+    // The daemon closes an idle connection.
+    if (socket?.writable !== true) socket = connect(socketPath).resume()
+
+    const path = `/api/v1/deviceStates/${key}?deviceState=${value}`
+    socket.write(`PUT ${path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n`)
+  }
+}
