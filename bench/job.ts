@@ -11,6 +11,7 @@ import { suites } from './suites.ts'
 export interface Job {
   readonly suite: string
   readonly lampfield: string
+  readonly isBaseline: boolean
   readonly products: readonly string[]
   readonly sizes: Sizes
 }

@@ -4,11 +4,12 @@ import { existsSync, mkdirSync } from 'node:fs'
 import { parseArgs } from 'node:util'
 import { canHoldKeys, entriesMax, type Sizes } from './harness/suite.ts'
 import { productAliases, products } from './products.ts'
-import { defaultSuites, furtherSuites, slowSuites, suites } from './suites.ts'
+import { defaultSuites, furtherSuites, publishedSuites, slowSuites, suites } from './suites.ts'
 
 export interface Options {
   readonly suites: readonly string[]
-  readonly products: readonly string[]
+  /** Undefined if the user has chosen none. */
+  readonly products: readonly string[] | undefined
   readonly sizes: Sizes
   readonly rounds: number
   /** The revision of this checkout. */
@@ -43,7 +44,7 @@ Suites. By default: ${namesOf(defaultSuites)}.
 Output
   --json               print every sample as JSON, and the tables on standard error
   --out DIRECTORY      where the page with the plots and the samples go (default .artifacts/bench)
-  --readme             rewrite bench/measurements.md and the pages that quote it: for all suites, or those chosen
+  --readme             rewrite bench/measurements.md and the pages that quote it: all its tables, or those chosen
   --help               print this help
 
 --only and --product can be given several times. Ctrl-C stops the run and saves the rows so far.
@@ -126,6 +127,7 @@ function parseSizes(values: Values): Sizes {
     seed: parseNumber('seed', values.seed ?? '1'),
     heartbeatMs: parseNumber('heartbeat', values.heartbeat ?? '5000'),
     isQuick: values.only === undefined && !values.readme,
+    isPublished: values.readme,
   }
 }
 
@@ -152,11 +154,13 @@ function chooseSuites({ only, all, readme, product }: Values): string[] {
 
   if (only !== undefined) return choose(only, suites)
   if (all) return Object.keys({ ...defaultSuites, ...furtherSuites })
-  if (readme) return Object.keys(suites)
+  if (readme) return Object.keys(publishedSuites)
   return product === undefined ? Object.keys(defaultSuites) : ['versus']
 }
 
-function chooseProducts({ product = Object.keys(products) }: Values): string[] {
+function chooseProducts({ product }: Values): string[] | undefined {
+  if (product === undefined) return undefined
+
   const names = product.map((name) => productAliases.get(name) ?? name)
   return choose(names, products)
 }

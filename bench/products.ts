@@ -1,5 +1,6 @@
 import { automerge } from './products/automerge.ts'
 import { corosync, corosyncPacked } from './products/corosync.ts'
+import { bareGossipsub } from './products/gossipsub/product.ts'
 import { kamailio } from './products/kamailio.ts'
 import { lampfieldDaemon } from './products/lampfield-daemon.ts'
 import { lampfield, lampfieldWithServer } from './products/lampfield.ts'
@@ -15,6 +16,7 @@ export const products: Readonly<Record<string, Product>> = {
   'Lampfield daemon': lampfieldDaemon,
   'Lampfield with history and metrics': lampfieldWithServer,
   'bare libp2p stream': libp2pStream,
+  'bare gossipsub': bareGossipsub,
   corosync,
   'corosync, many changes in a message': corosyncPacked,
   Redis: redis,

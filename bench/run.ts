@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
-import { buildLampfield, buildWorker } from './harness/build.ts'
+import { buildGossipsub, buildLampfield, buildWorker } from './harness/build.ts'
 import { sum } from './harness/numbers.ts'
 import { now } from './harness/time.ts'
 import { reasonToSkip, runJob, type Outcome } from './job.ts'
@@ -15,7 +15,7 @@ import { labelOf, Result } from './report/result.ts'
 import { format } from './report/statistics.ts'
 import { markdownOf } from './report/table.ts'
 import { Terminal } from './report/terminal.ts'
-import { suites } from './suites.ts'
+import { publishedSuites, suites } from './suites.ts'
 
 const exitCodes = { complete: 0, failed: 1, interrupted: 130 }
 
@@ -79,7 +79,7 @@ export class Run {
 
   async #build(): Promise<Build[]> {
     const { against } = this.#options
-    await buildWorker()
+    await Promise.all([buildWorker(), buildGossipsub()])
 
     const own = { lampfield: await buildLampfield('.', 'lampfield') }
     if (against === undefined) return [own]
@@ -122,10 +122,11 @@ export class Run {
     }
 
     // The other products do not depend on the build, and run only once in a round.
+    const isBaseline = baseline !== undefined
     const compared = this.#selectProducts(result).filter(
-      (name) => baseline === undefined || name.startsWith('Lampfield'),
+      (name) => !isBaseline || name.startsWith('Lampfield'),
     )
-    const job = { suite: result.name, lampfield, products: compared, sizes }
+    const job = { suite: result.name, lampfield, isBaseline, products: compared, sizes }
 
     const outcome = await runJob(job, (event) => {
       switch (event.kind) {
@@ -152,9 +153,12 @@ export class Run {
   }
 
   /** Returns the chosen products that are installed, and marks the others as left out. */
-  #selectProducts({ suite, leftOut }: Result): string[] {
+  #selectProducts({ name: suiteName, suite, leftOut }: Result): string[] {
+    const published = this.#options.readme ? publishedSuites[suiteName]?.products : undefined
+    const chosen = this.#options.products ?? published ?? Object.keys(products)
+
     const installed: string[] = []
-    for (const name of this.#options.products.filter((each) => suite.products?.includes(each))) {
+    for (const name of chosen.filter((each) => suite.products?.includes(each))) {
       const commands = installCommandsOf(products[name]!)
       if (commands.length === 0) installed.push(name)
       else leftOut.set(name, `it is not installed (${commands.join(' && ')})`)

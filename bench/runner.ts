@@ -41,6 +41,7 @@ async function run(job: Job): Promise<void> {
 
   await suite.run({
     lampfield: job.lampfield,
+    isBaseline: job.isBaseline,
     products: new Map(job.products.map((name) => [name, products[name]!])),
     sizes: job.sizes,
     begin,

@@ -56,7 +56,7 @@ export const furtherSuites: Suites = {
   versus,
 }
 
-/** Each of these takes minutes, and runs with `--only` or `--readme`. */
+/** Each of these takes minutes, and runs with `--only`. */
 export const slowSuites: Suites = {
   headline,
   'tcp-loss': tcpLoss,
@@ -66,3 +66,34 @@ export const slowSuites: Suites = {
 }
 
 export const suites: Suites = { ...defaultSuites, ...furtherSuites, ...slowSuites }
+
+interface Publication {
+  /** Set it only if the plot shows more than the table. */
+  readonly hasPlot?: boolean
+  readonly products?: readonly string[]
+}
+
+/** The tables of measurements.md, which `--readme` measures. Each answers a user's question. */
+export const publishedSuites: Readonly<Record<string, Publication>> = {
+  headline: { products: ['Lampfield daemon', 'corosync'] },
+  asterisk: {},
+  real: { hasPlot: true },
+  healing: { hasPlot: true },
+  discovery: {},
+  'tcp-loss': {},
+  scale: {},
+  convergence: {},
+  versus: {
+    products: [
+      'Lampfield daemon',
+      'Lampfield',
+      'corosync',
+      'corosync, many changes in a message',
+      'Redis',
+      'Serf',
+    ],
+  },
+  memory: {},
+  lines: {},
+  import: {},
+}

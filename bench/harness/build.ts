@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, rmSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
 import { build, type BuildOptions } from 'esbuild'
+import { gossipsubBundle } from '../products/gossipsub/product.ts'
 
 /** From here the worker finds the packages of both `bench/package.json` and `package.json`. */
 export const workerFile: string = resolve('bench/node_modules/.cache/worker.mjs')
@@ -27,6 +28,11 @@ const withLibraries: BuildOptions = {
 export async function buildWorker(): Promise<void> {
   const entryPoints = ['bench/harness/worker/main.ts']
   await build({ ...forNode, entryPoints, packages: 'external', outfile: workerFile })
+}
+
+export async function buildGossipsub(): Promise<void> {
+  const entryPoints = ['bench/products/gossipsub/node.ts']
+  await build({ ...withLibraries, entryPoints, outfile: gossipsubBundle })
 }
 
 /** `source` is the directory of a checkout, or a git revision. Returns the path of the library. */

@@ -4,7 +4,7 @@ import { sample, timeSingleChanges, type Bursts } from './measures.ts'
 import type { Cluster } from './cluster.ts'
 import { cpuMs } from './processes.ts'
 import { counted, type Row } from './suite.ts'
-import { within } from './time.ts'
+import { now, within } from './time.ts'
 
 /** V8 has compiled the code of a change after this many, as on a server that runs all day. */
 const warmUpChanges = 2000
@@ -14,8 +14,23 @@ const burstTimeoutMs = 10_000
 const small = { changes: 300, warmUps: 40, samples: 30 }
 const large = { changes: 20_000, warmUps: 2, samples: 7 }
 
-export async function measureSingleChanges(cluster: Cluster, row: Row): Promise<void> {
+const idle = { samples: 3, eachMs: 2000 }
+
+export async function warmUp(cluster: Cluster): Promise<void> {
   await cluster.first.call('warmUp', warmUpChanges)
+}
+
+/** The processor time of all processes of the product, divided among its participants. */
+export async function measureIdle(cluster: Cluster, row: Row): Promise<void> {
+  for (let taken = 0; taken < idle.samples; taken += 1) {
+    const before = { at: now(), cpuMs: cpuMs() }
+    await sleep(idle.eachMs)
+    const percent = (100 * (cpuMs() - before.cpuMs)) / (now() - before.at)
+    row.add('idle: processor (% of a core)', percent / cluster.hosts.length)
+  }
+}
+
+export async function measureSingleChanges(cluster: Cluster, row: Row): Promise<void> {
   row.add('single change (ms)', ...(await timeSingleChanges(cluster, { count: 100 })))
 }
 

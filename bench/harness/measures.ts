@@ -6,6 +6,8 @@ import { now } from './time.ts'
 
 /** With more processes, a suite would only measure how the machine shares its cores. */
 const processesMax = 16
+/** Healing depends on when a partition ends within a dial, which lasts this long. */
+const dialMs = 1500
 
 export function assertFitsMachine(nodes: number): void {
   if (nodes > processesMax) {
@@ -73,6 +75,33 @@ export async function timeFailure(cluster: Cluster, failure: 'kill' | 'isolate')
   const dropped = cluster.untilDropped(cluster.last)
   const failedAt = cluster.last[failure]()
   return (await dropped) - failedAt
+}
+
+/**
+ * Isolates the last participant until both sides have dropped each other's states and have set new
+ * keys. Each time is from the end of a partition until all show all keys.
+ */
+export function timePartitions(
+  cluster: Cluster,
+  { count, keys }: { readonly count: number; readonly keys: number },
+): Promise<number[]> {
+  async function timePartition(index: number): Promise<number> {
+    cluster.last.isolate()
+    await cluster.untilSplit(cluster.last)
+
+    const written = 2 * keys * index
+    await cluster.first.call('writeBurst', { first: written, keys })
+    await cluster.last.call('writeBurst', { first: written + keys, keys })
+    await cluster.untilBurst(written + keys)
+    await sleep((dialMs * index) / count)
+
+    const healedAt = cluster.last.reconnect()
+    const convergedAt = await cluster.untilBurst(written + 2 * keys)
+    await cluster.meet()
+    return convergedAt - healedAt
+  }
+
+  return sample(timePartition, { count })
 }
 
 interface SampleLimits {

@@ -12,6 +12,8 @@ export interface Sizes {
   readonly heartbeatMs: number
   /** The user chose no suite, so the run takes fewer samples and omits its slowest points. */
   readonly isQuick: boolean
+  /** The run is for `--readme`, and omits the slowest points and the figures of other tables. */
+  readonly isPublished?: boolean
 }
 
 /** The limit of a cluster, as in the manual. */
@@ -54,6 +56,8 @@ export interface Axis {
 export interface Bench {
   /** The path of the built library. */
   readonly lampfield: string
+  /** Whether this is the build of `--against`. Rows without Lampfield are not measured again. */
+  readonly isBaseline: boolean
   /** Those of the suite's products that are chosen and installed, by name. */
   readonly products: ReadonlyMap<string, Product>
   readonly sizes: Sizes

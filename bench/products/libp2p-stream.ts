@@ -1,6 +1,5 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Stream } from '@libp2p/interface'
-import type { Product } from './product.ts'
+import { retry, type Product } from './product.ts'
 
 const protocol = '/bench/1'
 
@@ -53,15 +52,4 @@ export const libp2pStream: Product = {
       for (const stream of streams) stream.send(message)
     }
   },
-}
-
-/** The other participant may not listen yet. The error of the last attempt is thrown. */
-async function retry(dial: () => Promise<Stream>, attempts = 600): Promise<Stream> {
-  try {
-    return await dial()
-  } catch (error) {
-    if (attempts === 1) throw error
-    await sleep(50)
-    return retry(dial, attempts - 1)
-  }
 }

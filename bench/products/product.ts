@@ -106,3 +106,14 @@ async function isListening(address: string, port: number): Promise<boolean> {
     socket.destroy()
   }
 }
+
+/** The other participant may not listen yet. The error of the last attempt is thrown. */
+export async function retry<Result>(dial: () => Promise<Result>, attempts = 60): Promise<Result> {
+  try {
+    return await dial()
+  } catch (error) {
+    if (attempts === 1) throw error
+    await sleep(500)
+    return retry(dial, attempts - 1)
+  }
+}

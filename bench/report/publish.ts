@@ -1,6 +1,7 @@
 /** Writes a result into the pages of the repository, for `--readme`. */
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { publishedSuites } from '../suites.ts'
 import { plotOf } from './plots.ts'
 import { MissingFigureError, quotations } from './quotations.ts'
 import type { Result } from './result.ts'
@@ -51,7 +52,6 @@ export function withResult(page: string, result: Result, { machine, load }: Cond
   ])
 }
 
-/** The other tables are too small to gain from a plot. */
-function hasPublishedPlot({ suite, timeline }: Result): boolean {
-  return suite.axis !== undefined || suite.products !== undefined || timeline !== undefined
+function hasPublishedPlot({ name }: Result): boolean {
+  return publishedSuites[name]?.hasPlot === true
 }

@@ -35,6 +35,7 @@ export const asterisk: Suite = {
 
     const bridged = bench.begin('through Lampfield')
     await bridged.attempt(() => measureWithLampfield(bench, bridged))
+    if (bench.isBaseline) return
 
     const direct = bench.begin('Asterisk directly')
     await direct.attempt(() => measureDirectly(direct))
@@ -100,7 +101,7 @@ async function measureLoad(pair: Pair, row: Row): Promise<void> {
   // In the first run V8 compiles the code, on the same cores.
   row.add('behind after the first 10 s of 1,000 changes/s (ms)', await timeBacklog(pair, 0))
 
-  for (const run of [1, 2, 3]) {
+  for (const run of [1, 2]) {
     const before = { at: now(), asteriskMs: cpuMs('asterisk'), nodeMs: cpuMs('node') }
     row.add('behind after each further 10 s (ms)', await timeBacklog(pair, run))
 

@@ -9,7 +9,8 @@ import {
   type Suite,
 } from '../harness/suite.ts'
 
-function countsOf({ nodes, isQuick }: Sizes): readonly number[] {
+function countsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
+  if (isPublished) return nodes ?? [10, 30, 100]
   return nodes ?? (isQuick ? [3, 10, 25, 50] : [3, 10, 30, 100, 200])
 }
 

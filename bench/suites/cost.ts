@@ -1,9 +1,9 @@
 /** What a node of a large real cluster spends. The kernel counts, so headers are included. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Cluster, type Usage } from '../harness/cluster.ts'
+import { Cluster } from '../harness/cluster.ts'
 import { Bursts, sample, timeRound } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
-import { sum } from '../harness/numbers.ts'
+import { spendingDuring, withoutIdle } from '../harness/spending.ts'
 import {
   counted,
   planOfClusters,
@@ -27,13 +27,6 @@ interface Layout {
   readonly nodes: number
   readonly processes: number
   readonly nodesEach: number
-}
-
-/** What the average node spent in some time. */
-interface Spending {
-  readonly elapsedMs: number
-  readonly bytes: number
-  readonly cpuMs: number
 }
 
 /** Rounds each size, so that all processes have the same number of nodes. */
@@ -116,27 +109,4 @@ function untilDiallingStops(cluster: Cluster): Promise<void> {
 function idleMsOf(nodes: number, heartbeatMs: number): number {
   const intervalMs = heartbeatMs * Math.max(1, nodes / 10)
   return intervalMs * Math.ceil(idleMinMs / intervalMs)
-}
-
-async function spendingDuring(
-  cluster: Cluster,
-  nodes: number,
-  work: () => Promise<void>,
-): Promise<Spending> {
-  const before = await cluster.usages()
-  await work()
-  const after = await cluster.usages()
-
-  const growthOf = (counter: keyof Usage): number =>
-    sum(after.map((usage, index) => usage[counter] - before[index]![counter]))
-  return {
-    elapsedMs: growthOf('at') / after.length,
-    bytes: growthOf('sentBytes') / nodes,
-    cpuMs: growthOf('cpuMs') / nodes,
-  }
-}
-
-function withoutIdle({ elapsedMs, bytes, cpuMs }: Spending, idle: Spending): Spending {
-  const share = elapsedMs / idle.elapsedMs
-  return { elapsedMs, bytes: bytes - share * idle.bytes, cpuMs: cpuMs - share * idle.cpuMs }
 }

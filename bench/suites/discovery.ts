@@ -5,7 +5,8 @@ import { assertFitsMachine } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { byClusterSize, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
 
-function countsOf({ nodes, isQuick }: Sizes): readonly number[] {
+function countsOf({ nodes, isQuick, isPublished }: Sizes): readonly number[] {
+  if (isPublished) return nodes ?? [8]
   return nodes ?? (isQuick ? [3] : [2, 4, 8])
 }
 

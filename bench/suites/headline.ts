@@ -1,27 +1,55 @@
-/** The figures of README.md. One round of `versus` depends too much on the moment. */
-import { Cluster } from '../harness/cluster.ts'
-import { measureLargeBursts, measureSingleChanges } from '../harness/comparison.ts'
-import { Bursts } from '../harness/measures.ts'
+/** The figures of README.md: how fast a cluster converges after a change and after a failure. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Cluster, settleMs } from '../harness/cluster.ts'
+import { measureSingleChanges, warmUp } from '../harness/comparison.ts'
+import { timeFailure, timePartitions } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
-import type { Suite } from '../harness/suite.ts'
+import type { Bench, Row, Suite } from '../harness/suite.ts'
+import { products } from '../products.ts'
 
-const rounds = 3
+const partitions = { count: 5, keys: 100 }
+/** A product that is slow to detect a crash gives fewer samples. */
+const crashes = { count: 3, withinMs: 4000 }
 
 export const headline: Suite = {
-  title: `Three participants of each product, each on its own host. The products take turns for ${rounds} rounds, each with new processes`,
+  title: 'Time to converge, with three participants of each product, each on its own host',
   network: 'namespaces',
-  products: ['Lampfield daemon', 'Lampfield', 'corosync'],
+  products: ['Lampfield daemon', 'Lampfield', 'Lampfield with history and metrics', 'corosync'],
 
   async run(bench) {
-    for (let round = 0; round < rounds; round += 1) {
-      for (const product of bench.products.keys()) {
-        const row = bench.begin(product)
-        await using cluster = new Cluster(bench, NamespaceHost.several(3), { product })
-        await cluster.start()
-
-        await measureSingleChanges(cluster, row)
-        await measureLargeBursts(new Bursts(cluster), row)
-      }
+    for (const name of bench.products.keys()) {
+      const row = bench.begin(name)
+      await row.attempt(() => measureConvergence(bench, row, name))
+      await row.attempt(() => measureCrashes(bench, row, name))
     }
   },
+}
+
+async function measureConvergence(bench: Bench, row: Row, product: string): Promise<void> {
+  await using cluster = new Cluster(bench, NamespaceHost.several(3), { product })
+  await cluster.start()
+  await warmUp(cluster)
+  await measureSingleChanges(cluster, row)
+
+  // A product that stores no state cannot deliver the changes that one side has missed.
+  if (products[product]!.storedBy !== 'none') {
+    row.add('after a partition (ms)', ...(await timePartitions(cluster, partitions)))
+    await sleep(2 * settleMs)
+  }
+
+  row.add('silent host detected (ms)', await timeFailure(cluster, 'isolate'))
+}
+
+async function measureCrashes(bench: Bench, row: Row, product: string): Promise<void> {
+  await using cluster = new Cluster(bench, NamespaceHost.several(3), { product })
+
+  let spentMs = 0
+  for (let crash = 0; crash < crashes.count && spentMs < crashes.withinMs; crash += 1) {
+    await cluster.start(cluster.hosts.filter(({ isRunning }) => !isRunning))
+    await sleep(settleMs)
+
+    const elapsedMs = await timeFailure(cluster, 'kill')
+    row.add('after a crash (ms)', elapsedMs)
+    spentMs += elapsedMs
+  }
 }

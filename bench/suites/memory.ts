@@ -5,11 +5,11 @@ import { NamespaceHost } from '../harness/namespace-host.ts'
 import { phoneBookFamily, writePhoneBook } from '../harness/phone-book.ts'
 import type { Row, Suite } from '../harness/suite.ts'
 
-/** V8 returns unused memory to the system in several steps, which take about half of this time. */
-const restMs = 60_000
+/** V8 returns unused memory to the system in several steps, which take about 30 s. */
+const restMs = 40_000
 
 export const memory: Suite = {
-  title: `Two daemons, of which one runs \`db import\` and \`db deltree\`. Resident memory is read after ${restMs / 1000} s of rest, and then the heap after a garbage collection`,
+  title: `Two daemons, of which one writes the shared values. Resident memory is read after ${restMs / 1000} s of rest, and then the heap after a garbage collection`,
   network: 'namespaces',
 
   async run(bench) {
@@ -38,6 +38,7 @@ export const memory: Suite = {
     const filled = bench.begin('with 50,000 shared values')
     await importValues(50_000, 0)
     await measure(filled)
+    if (bench.sizes.isPublished) return
 
     const emptied = bench.begin('after 120,000 were set and deleted')
     await importValues(70_000, 50_000)

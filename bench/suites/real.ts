@@ -23,9 +23,10 @@ const quickNodesPerCore = 4
 const redialMs = 1000
 
 function countsOf(sizes: Sizes): readonly number[] {
-  const { nodes, isQuick } = sizes
+  const { nodes, isQuick, isPublished } = sizes
   const nodesMax = isQuick ? quickNodesPerCore * cores : Infinity
-  const larger = [4, 8, 16].filter((count) => count <= nodesMax && canHoldKeys(count, sizes))
+  const counts = isPublished ? [4, 8] : [4, 8, 16]
+  const larger = counts.filter((count) => count <= nodesMax && canHoldKeys(count, sizes))
   return nodes ?? [2, ...larger]
 }
 

@@ -1,69 +1,99 @@
-/** Real nodes that start together, and what they need afterwards. */
+/** Real nodes that start together, and what they need afterwards, beside bare libp2p. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster } from '../harness/cluster.ts'
-import { timeRound } from '../harness/measures.ts'
+import { Bursts, sample, timeRound } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { range } from '../harness/numbers.ts'
-import { counted, type Row, type Suite } from '../harness/suite.ts'
+import { spendingDuring, withoutIdle, type Spending } from '../harness/spending.ts'
+import { counted, type Bench, type Row, type Sizes, type Suite } from '../harness/suite.ts'
 import { now } from '../harness/time.ts'
 
-const keys = 10
-/** By then V8 has done the work that follows a start. */
-const calmMs = 20_000
-const idleMs = 5000
+const products = ['Lampfield', 'bare gossipsub']
+const defaultKeys = 10
+/** By then V8 has done most of the work that follows a start. */
+const calmMs = 10_000
 /** V8 collects garbage a few times in the first minutes, so one idle sample is not enough. */
-const samples = 5
+const idle = { samples: 3, eachMs: 3200 }
+const changes = { warmUps: 200, measured: 100 }
+
+function countsOf({ nodes, isPublished }: Sizes): readonly number[] {
+  return nodes ?? (isPublished ? [16] : [1, 3, 16, 30])
+}
+
+function rowOf(count: number, product: string): string {
+  const nodes = counted(count, 'node')
+  return product === 'Lampfield' ? nodes : `${nodes}, ${product}`
+}
 
 export const scale: Suite = {
-  title: `Nodes start at the same moment on this machine, each with the addresses of those before it. Then each changes ${keys} keys at once, and then nothing changes`,
+  title:
+    'Processes start at the same moment on this machine, each with the addresses of those before it. Costs are for one node',
   network: 'namespaces',
-  axis: { label: 'nodes', scale: 'linear' },
+  products,
+
+  plan(sizes) {
+    const counts = countsOf(sizes)
+    const rows = counts.flatMap((count) => products.map((product) => rowOf(count, product)))
+    return { rows, nodesMax: Math.max(...counts) }
+  },
 
   async run(bench) {
-    for (const count of [1, 3, 16, 30]) {
-      const row = bench.begin(counted(count, 'node'))
-      await using cluster = new Cluster(bench, NamespaceHost.several(count))
-
-      await row.attempt(async () => {
-        const startedAt = now()
-        const metAt = await cluster.start()
-        await cluster.completeMesh()
-        await sleep(calmMs)
-
-        if (count > 1) {
-          row.add('start until all see all (s)', (metAt - startedAt) / 1000)
-          await measureConnected(cluster, row)
-        }
-        for (let taken = 0; taken < samples; taken += count) await measureIdle(cluster, row)
-      })
+    for (const count of countsOf(bench.sizes)) {
+      for (const product of bench.products.keys()) {
+        const row = bench.begin(rowOf(count, product))
+        await row.attempt(() => measureCluster(bench, row, product, count))
+      }
     }
   },
 }
 
-async function measureConnected(cluster: Cluster, row: Row): Promise<void> {
-  const count = cluster.hosts.length
+async function measureCluster(
+  bench: Bench,
+  row: Row,
+  product: string,
+  count: number,
+): Promise<void> {
+  await using cluster = new Cluster(bench, NamespaceHost.several(count), { product })
+
+  const startedAt = now()
+  await Promise.all(cluster.hosts.map((host) => cluster.join(host)))
+  await cluster.completeMesh()
+  row.add('start until all are connected (s)', (now() - startedAt) / 1000)
+  row.add('processor time for the start (s)', (await cluster.total('cpuMs')) / count / 1000)
+
+  await sleep(calmMs)
+  const rests = await sample(() => spendingDuring(cluster, count, () => sleep(idle.eachMs)), {
+    count: idle.samples,
+  })
+  for (const { cpuMs, bytes, elapsedMs } of rests) {
+    row.add('idle: processor (% of a core)', (100 * cpuMs) / elapsedMs)
+    row.add('idle: sent (kbit/s)', (8 * bytes) / elapsedMs)
+  }
+  if (product !== 'Lampfield' || count === 1) return
+
   const pairs = (count * (count - 1)) / 2
   row.add('suspicions', await cluster.total('suspicions'))
   row.add('redundant handshakes', (await cluster.total('acceptedConnections')) - pairs)
+  await measureChanges(cluster, row, rests.at(-1)!)
 
-  for (const round of range(samples)) {
+  // The published bursts are those of the suite `real`.
+  const { keys = defaultKeys, isPublished } = bench.sizes
+  if (isPublished) return
+  for (const round of range(5)) {
+    await sleep(200)
     row.add('time to converge (ms)', await timeRound(cluster, round, keys))
-    await sleep(500)
   }
 }
 
-/** Adds a sample for each node. */
-async function measureIdle(cluster: Cluster, row: Row): Promise<void> {
-  const earlier = await cluster.usages()
-  await sleep(idleMs)
-  const later = await cluster.usages()
+/** Each change waits for the one before it, so each has its own message. */
+async function measureChanges(cluster: Cluster, row: Row, rest: Spending): Promise<void> {
+  const bursts = new Bursts(cluster)
+  await sample(() => bursts.time(1), { count: changes.warmUps })
 
-  for (const [index, after] of later.entries()) {
-    const before = earlier[index]!
-    const elapsedMs = after.at - before.at
-    row.add('idle: processor (% of a core)', (100 * (after.cpuMs - before.cpuMs)) / elapsedMs)
-    if (later.length > 1) {
-      row.add('idle: sent (kbit/s)', (8 * (after.sentBytes - before.sentBytes)) / elapsedMs)
-    }
-  }
+  const busy = await spendingDuring(cluster, cluster.hosts.length, async () => {
+    await sample(() => bursts.time(1), { count: changes.measured })
+  })
+  const { bytes, cpuMs } = withoutIdle(busy, rest)
+  row.add('processor for a change (µs)', (1000 * cpuMs) / changes.measured)
+  row.add('sent for a change (bytes)', bytes / changes.measured)
 }

@@ -1,9 +1,11 @@
-/** Lampfield beside other products. */
+/** Lampfield beside other products. The published table omits the columns of `headline`. */
 import { Cluster } from '../harness/cluster.ts'
 import {
+  measureIdle,
   measureLargeBursts,
   measureSingleChanges,
   measureSmallBursts,
+  warmUp,
 } from '../harness/comparison.ts'
 import { Bursts, timeFailure, timeSingleChanges } from '../harness/measures.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
@@ -25,7 +27,9 @@ export const versus: Suite = {
     for (const [name, { reportsFailure }] of bench.products) {
       const row = bench.begin(name)
       await row.attempt(() => measureChanges(bench, row, name))
-      if (reportsFailure) await row.attempt(() => measureFailure(bench, row, name))
+      if (reportsFailure && !bench.sizes.isPublished) {
+        await row.attempt(() => measureFailure(bench, row, name))
+      }
     }
   },
 }
@@ -34,10 +38,12 @@ async function measureChanges(bench: Bench, row: Row, product: string): Promise<
   await using cluster = new Cluster(bench, NamespaceHost.several(3), { product })
   await cluster.start()
 
-  await measureSingleChanges(cluster, row)
+  await warmUp(cluster)
+  if (!bench.sizes.isPublished) await measureSingleChanges(cluster, row)
   const secondChangesMs = await timeSingleChanges(cluster, { count: 100, gapMs: 2 })
   row.add('second change, 2 ms later (ms)', ...secondChangesMs)
   row.add('resident memory (MB)', largestResidentBytes() / 1e6)
+  await measureIdle(cluster, row)
   if (!products[product]!.supportsBursts) return
 
   // Some products lose changes of a large burst, so those come last.
