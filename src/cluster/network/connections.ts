@@ -18,6 +18,8 @@ interface Opened {
 export class Connections {
   readonly #opened = new WeakMap<Connection, Opened>()
   readonly #closed = new WeakSet<Connection>()
+  /** The IDs of the connected peers, which each ping would otherwise decode. */
+  readonly #peerIds = new Map<string, PeerId>()
 
   /** Create it before the node starts. */
   constructor(
@@ -28,6 +30,8 @@ export class Connections {
   ) {
     node.addEventListener('connection:open', ({ detail: connection }) => {
       const peer = connection.remotePeer.toString()
+      this.#peerIds.set(peer, connection.remotePeer)
+
       const pings = new Pings(connection, pingProtocol, telemetry, (roundTripMs) =>
         onAck(peer, roundTripMs),
       )
@@ -37,13 +41,17 @@ export class Connections {
       this.#closed.add(connection)
       this.#closeUnusable(connection)
     })
-    node.addEventListener('peer:disconnect', ({ detail: peerId }) => this.#forgetLater(peerId))
+    node.addEventListener('peer:disconnect', ({ detail: peerId }) => {
+      this.#peerIds.delete(peerId.toString())
+      this.#forgetLater(peerId)
+    })
     node.addEventListener('peer:discovery', ({ detail: { id } }) => this.#forgetLater(id))
   }
 
   /** The first connection with a peer. */
   to(peer: string): Connection | undefined {
-    return this.node.getConnections(peerIdFromString(peer))[0]
+    const peerId = this.#peerIds.get(peer) ?? peerIdFromString(peer)
+    return this.node.getConnections(peerId)[0]
   }
 
   /** The connection with whichever peer has this address. */

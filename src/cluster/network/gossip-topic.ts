@@ -64,6 +64,8 @@ export class GossipTopic {
         // Trap: by default 12 nodes on one address lower each other's score until all are silent.
         IPColocationFactorWeight: 0,
         behaviourPenaltyWeight: 0,
+        // No part of the score decays, so this timer need not wake an idle process each second.
+        decayInterval: 5000,
         appSpecificScore: (peer) => this.#grafted.get(peer) ?? 0,
       },
       // Each heartbeat grafts the peers that score above the median of the mesh. Trap:

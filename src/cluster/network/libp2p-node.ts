@@ -5,6 +5,7 @@
  */
 import './workarounds/compat-node-20.ts'
 import { getCiphers } from 'node:crypto'
+import { networkInterfaces } from 'node:os'
 import type { gossipsub, GossipSub } from '@chainsafe/libp2p-gossipsub'
 import { noise, pureJsCrypto } from '@chainsafe/libp2p-noise'
 import { yamux } from '@chainsafe/libp2p-yamux'
@@ -112,21 +113,31 @@ function protectorOf(privateNetwork: Libp2pNodeOptions['privateNetwork']): Conne
 /** The addresses that this node listens on. It is a service, since only those get the manager. */
 class OwnAddresses {
   #lastKnown: readonly string[] = []
+  /** The interfaces behind `#lastKnown`, as JSON. Even an idle node asks three times a second. */
+  #interfaces: string | undefined
 
   constructor(
     private readonly manager: Components['addressManager'],
     private readonly telemetry: Telemetry,
   ) {}
 
+  /** Call it when the listeners have opened. */
+  invalidate(): void {
+    this.#interfaces = undefined
+  }
+
   list(): string[] {
     try {
+      const interfaces = JSON.stringify(networkInterfaces())
+      if (interfaces === this.#interfaces) return [...this.#lastKnown]
+
       // Trap: `getMultiaddrs` leaves public addresses out until another peer has confirmed them.
       const all = this.manager.getAddressesWithMetadata()
       const listening = all.filter(({ type }) => type === 'transport')
       this.#lastKnown = reachable(listening.map(({ multiaddr }) => multiaddr))
+      this.#interfaces = interfaces
     } catch (error) {
-      // Trap: libp2p lists the network interfaces for each call, which fails while no file
-      // descriptor is free.
+      // Trap: listing the network interfaces fails while no file descriptor is free.
       this.telemetry.onFailure('listing the network interfaces', error)
     }
     return [...this.#lastKnown]
