@@ -82,6 +82,7 @@ export const publishedSuites: Readonly<Record<string, Publication>> = {
   discovery: {},
   'tcp-loss': {},
   scale: {},
+  connection: {},
   convergence: {},
   versus: {
     products: [
@@ -89,7 +90,6 @@ export const publishedSuites: Readonly<Record<string, Publication>> = {
       'Lampfield',
       'corosync',
       'corosync, many changes in a message',
-      'Redis',
       'Serf',
     ],
   },

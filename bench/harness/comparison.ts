@@ -14,7 +14,8 @@ const burstTimeoutMs = 10_000
 const small = { changes: 300, warmUps: 40, samples: 30 }
 const large = { changes: 20_000, warmUps: 2, samples: 7 }
 
-const idle = { samples: 3, eachMs: 2000 }
+/** With many short samples, one garbage collection does not move the median. */
+const idle = { samples: 5, eachMs: 1000 }
 
 export async function warmUp(cluster: Cluster): Promise<void> {
   await cluster.first.call('warmUp', warmUpChanges)

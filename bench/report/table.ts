@@ -1,5 +1,5 @@
 import { labelOf, type Result, type ResultRow } from './result.ts'
-import { format, summarise } from './statistics.ts'
+import { format, summarise, type Summary } from './statistics.ts'
 
 export function headOf({ measures, suite }: Result): string[] {
   return ['', ...measures, ...Object.keys(suite.notes ?? {})]
@@ -27,12 +27,18 @@ export function pad(cells: readonly string[], widths: readonly number[]): string
   return cells.map((cell, column) => cell.padEnd(widths[column]!))
 }
 
-/** Reads a median back from the table in a piece of Markdown. */
-export function readMedian(markdown: string, row: string, measure: string): string | undefined {
+/** Reads a cell back from the table in a piece of Markdown. */
+export function readSummary(markdown: string, row: string, measure: string): Summary | undefined {
   const lines = markdown.match(/^\|.+/gm) ?? []
   const [head = [], ...body] = lines.map((line) => line.split(/ *\| */).slice(1))
   const cell = body.find(([name]) => name === row)?.[head.indexOf(measure)]
-  return cell?.match(/^[\d,.]+/)?.[0]
+  const [median, low, high] =
+    cell
+      ?.replaceAll(',', '')
+      .match(/-?[\d.]+/g)
+      ?.map(Number) ?? []
+  if (median === undefined) return undefined
+  return { median, low: low ?? median, high: high ?? median }
 }
 
 function cellOf(samples: readonly number[] = []): string {

@@ -11,9 +11,9 @@ import { now } from '../harness/time.ts'
 const products = ['Lampfield', 'bare gossipsub']
 const defaultKeys = 10
 /** By then V8 has done most of the work that follows a start. */
-const calmMs = 10_000
+const calmMs = 8000
 /** V8 collects garbage a few times in the first minutes, so one idle sample is not enough. */
-const idle = { samples: 3, eachMs: 3200 }
+const idle = { samples: 5, eachMs: 2000 }
 const changes = { warmUps: 200, measured: 100 }
 
 function countsOf({ nodes, isPublished }: Sizes): readonly number[] {
@@ -74,7 +74,9 @@ async function measureCluster(
   const pairs = (count * (count - 1)) / 2
   row.add('suspicions', await cluster.total('suspicions'))
   row.add('redundant handshakes', (await cluster.total('acceptedConnections')) - pairs)
-  await measureChanges(cluster, row, rests.at(-1)!)
+
+  const quietest = rests.reduce((least, rest) => (rest.cpuMs < least.cpuMs ? rest : least))
+  await measureChanges(cluster, row, quietest)
 
   // The published bursts are those of the suite `real`.
   const { keys = defaultKeys, isPublished } = bench.sizes

@@ -10,8 +10,9 @@ const warmUps = 3
 const rounds = 21
 const rowOf = (percent: number): string => `${percent} % loss`
 
-function withDefaults({ nodes, keys = 10, lossPercent = [0, 1, 5, 20] }: Sizes) {
-  return { nodes: nodes?.[0] ?? 5, keys, lossPercent }
+function withDefaults({ nodes, keys = 10, lossPercent, isPublished }: Sizes) {
+  const defaults = isPublished ? [5, 20] : [0, 1, 5, 20]
+  return { nodes: nodes?.[0] ?? 5, keys, lossPercent: lossPercent ?? defaults }
 }
 
 export const tcpLoss: Suite = {

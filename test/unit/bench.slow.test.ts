@@ -3,10 +3,11 @@ import { spawn } from 'node:child_process'
 import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { publishedSuites } from '../../bench/suites.ts'
 import { differencesOf } from '../../bench/suites/healing.ts'
 import { plotOf } from '../../bench/report/plots.ts'
 import { tablesFile, withResult } from '../../bench/report/publish.ts'
-import { quotations } from '../../bench/report/quotations.ts'
+import { compareTimes, quotations } from '../../bench/report/quotations.ts'
 import { Result } from '../../bench/report/result.ts'
 import { readSection } from '../../bench/report/sections.ts'
 import { makeDirectory } from '../support/machine.ts'
@@ -157,6 +158,21 @@ describe('the published tables', () => {
       'Suite `real`: revision a, load 1.',
       'Suite `join`: revision b, load 1.',
     ])
+  })
+
+  test.each([
+    [1, 'faster than'],
+    [3, 'about as fast as'],
+    [5, 'about as fast as'],
+    [6, 'slower than'],
+  ])('call %d ms "%s" a spread of 3 to 5 ms', (ms, words) => {
+    const own = { low: ms, median: ms, high: ms }
+    expect(compareTimes(own, { low: 3, median: 4, high: 5 })).toBe(words)
+  })
+
+  test('are exactly those that --readme measures', () => {
+    const names = read(tablesFile).match(/(?<=^Suite `)[\w-]+/gm)
+    expect(new Set(names)).toEqual(new Set(Object.keys(publishedSuites)))
   })
 
   test.each(Object.entries(quotations))('agree with the figures in %s', (file, quote) => {
