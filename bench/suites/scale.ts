@@ -38,8 +38,11 @@ export const scale: Suite = {
   },
 
   async run(bench) {
+    // `--product` can be meant for another suite of the run.
+    const chosen = bench.products.size > 0 ? [...bench.products.keys()] : ['Lampfield']
+
     for (const count of countsOf(bench.sizes)) {
-      for (const product of bench.products.keys()) {
+      for (const product of chosen) {
         const row = bench.begin(rowOf(count, product))
         await row.attempt(() => measureCluster(bench, row, product, count))
       }
