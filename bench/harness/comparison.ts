@@ -21,7 +21,7 @@ export async function warmUp(cluster: Cluster): Promise<void> {
   await cluster.first.call('warmUp', warmUpChanges)
 }
 
-/** The processor time of all processes of the product, divided among its participants. */
+/** The CPU time of all processes of the product, divided among its participants. */
 export async function measureIdle(cluster: Cluster, row: Row): Promise<void> {
   for (let taken = 0; taken < idle.samples; taken += 1) {
     const before = { at: now(), cpuMs: cpuMs() }

@@ -13,7 +13,7 @@ export function killGroup({ pid }: ChildProcess): void {
   unlessExited(() => process.kill(-pid!, 'SIGKILL'))
 }
 
-/** The processor time of all threads of a process. */
+/** The CPU time of all threads of a process. */
 export function cpuMsOf(pid: number): number {
   const timesNs = readdirSync(`/proc/${pid}/task`).flatMap((task) =>
     unlessExited(() =>
@@ -23,7 +23,7 @@ export function cpuMsOf(pid: number): number {
   return sum(timesNs) / 1e6
 }
 
-/** The processor time of all other processes, or of those that run one executable. */
+/** The CPU time of all other processes, or of those that run one executable. */
 export function cpuMs(executable?: string): number {
   const chosen = otherProcesses().filter(
     ({ name }) => executable === undefined || name === executable,

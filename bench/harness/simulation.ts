@@ -1,4 +1,5 @@
 /** The real node code on a simulated clock and network. It shows the protocol, not the machine. */
+import { allAlive } from '../../test/support/virtual-wait.ts'
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from 'lampfield'
 import type { VirtualCluster } from 'lampfield/testing'
@@ -55,7 +56,7 @@ export class Simulation {
       for (const other of unreachable) cluster.hub.cut(server.name, other.name)
     }
 
-    await cluster.settle(60_000)
+    await allAlive(cluster, 60_000)
     await cluster.pass(5000)
     cluster.hub.loss = lossPercent / 100
     return new Simulation(cluster, scenario)

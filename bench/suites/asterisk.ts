@@ -3,7 +3,7 @@ import { relative } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { has } from '../../test/support/machine.ts'
 import { hasAsterisk } from '../../test/support/pbx/debian.ts'
-import { plain } from '../../test/support/pbx/plain.ts'
+import { plain, publication } from '../../test/support/pbx/plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from '../../test/support/pbx/server.ts'
 import { executableOf } from '../harness/build.ts'
 import { Cleanup } from '../harness/cleanup.ts'
@@ -67,7 +67,7 @@ async function measureDirectly(row: Row): Promise<void> {
 }
 
 async function measure(pair: Pair, row: Row): Promise<void> {
-  // Nothing reads the events of the writer, and they take processor time.
+  // Nothing reads the events of the writer, and they take CPU time.
   await pair.writer.manager.action('Events', { EventMask: 'off' })
 
   // A change can be lost until the servers are connected.
@@ -187,31 +187,3 @@ function publishingTo(address: string): Kind {
   const pjsip = `${plain.files['pjsip.conf']}${publication(address)}`
   return { ...plain, files: { ...plain.files, 'pjsip.conf': pjsip } }
 }
-
-const publication = (other: string): string => `[other]
-type = endpoint
-identify_by = ip
-[other-address]
-type = identify
-endpoint = other
-match = ${other}
-[other-states]
-type = outbound-publish
-server_uri = sip:other@${other}:5060
-event = asterisk-devicestate
-[other-mailboxes]
-type = outbound-publish
-server_uri = sip:other@${other}:5060
-event = asterisk-mwi
-[other]
-type = inbound-publication
-endpoint = other
-event_asterisk-devicestate = other
-event_asterisk-mwi = other
-[other]
-type = asterisk-publication
-devicestate_publish = other-states
-mailboxstate_publish = other-mailboxes
-device_state = yes
-mailbox_state = yes
-`

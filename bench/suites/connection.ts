@@ -27,7 +27,7 @@ export const connection: Suite = {
   },
 }
 
-/** Returns the processor time in milliseconds. */
+/** Returns the CPU time in milliseconds. */
 async function connectPair(built: Built): Promise<number> {
   const port = await findFreePort()
   const listener = await startNode(built, 1, port)

@@ -10,7 +10,7 @@ import { limits } from './limits.ts'
 
 /** A connection begins with the ID of its key: a hash, which tells nothing about the key. */
 const keyIdBytes = 16
-/** A host with a wrong key is logged once, if it is among the first so many. */
+/** Up to this many hosts with a wrong key are remembered, so that each is logged only once. */
 const loggedHostsMax = 1000
 
 interface Key {

@@ -14,7 +14,7 @@ import type { ReplicationEvent } from './events.ts'
 import { Pace } from './pace.ts'
 import type { Receiver } from './receiver.ts'
 
-/** A turn of the event loop that brings so many changes is part of a burst. */
+/** A turn of the event loop that brings this many changes is part of a burst. */
 const burstChanges = 100
 
 /**
@@ -139,7 +139,7 @@ export class Gossip {
     while (this.isPublishing && this.#own.hasChanges) this.commit()
   }
 
-  /** Commits when a burst has ended or fills a message. Fewer messages take less processor time. */
+  /** Commits when a burst has ended or fills a message. Fewer messages take less CPU time. */
   #commitAfterBurst(countBefore: number): void {
     const count = this.#own.waitingCount
     const isGrowing = count - countBefore >= burstChanges && count < commitMax.changes

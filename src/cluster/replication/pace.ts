@@ -1,13 +1,13 @@
-/** How often a node publishes. Each message takes some 0.5 ms of processor time on every node. */
+/** How often a node publishes. Each message takes some 0.5 ms of CPU time on every node. */
 
 /** A node sends one message in this time on average. */
 const intervalMs = 10
 
-/** After a pause it can send so many more at once, since a call changes several lamps. */
+/** After a pause it can send this many more at once, since a call changes several lamps. */
 const messagesAhead = 3
 
 /**
- * Messages with many changes show a busy server, which needs the processor itself. So each further
+ * Messages with many changes show a busy server, which needs the CPU itself. So each further
  * change lengthens the interval, up to a limit.
  */
 const busy = { changeMs: 1, intervalMaxMs: 30 }

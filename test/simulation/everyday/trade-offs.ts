@@ -16,4 +16,11 @@ export const tradeOffs: readonly TradeOff[] = [
     upTo: 700_000,
     reason: 'New sites ask each other side by side, and so more often. They are ready sooner.',
   },
+  {
+    cases: /^rolling-restart mesh-300ms busy/,
+    measure: 'readyMs',
+    upTo: 20_000,
+    reason:
+      'Most servers are ready sooner, and some of those that restart right after them later. The average is lower.',
+  },
 ]

@@ -6,7 +6,7 @@ import type { Member } from '../member.ts'
 import type { Memberlist } from '../memberlist.ts'
 import type { Dialler } from './dialler.ts'
 
-/** A node is alone for so long before it gives causes. Two servers need a second to meet. */
+/** A node is alone for this long before it gives causes. Two servers need a second to meet. */
 const aloneMs = 6000
 
 /** A cause is over if it has not recurred for this time. No pause between dials is longer. */

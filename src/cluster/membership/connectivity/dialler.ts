@@ -20,13 +20,13 @@ import { Seeds, type Seed } from './seeds.ts'
  */
 const tickMs = 100
 
-/** The side with the larger peer ID waits so long, so that both do not dial at once. */
+/** The side with the larger peer ID waits this long, so that both do not dial at once. */
 const secondDialMs = 400
 
 /** Discovery finds a node that is isolated at least every 10 s, unless a packet gets lost. */
 const sightingGapMs = 25_000
 
-/** While a server starts or a network returns, attempts can fail for so long. */
+/** While a server starts or a network returns, attempts can fail for this long. */
 const unreachableMs = 3000
 
 const addressesMax = 8

@@ -216,7 +216,7 @@ export class FailureDetector implements Surroundings {
     if (link !== undefined && !link.isNear) this.#recordBytes(member, this.#uptime.advance())
   }
 
-  /** A neighbour has answered a sync that began so long ago. */
+  /** A neighbour has answered a sync that began this long ago. */
   onSynced({ health }: Member, agoMs: number): void {
     health.syncedAt = this.#uptime.advance() - agoMs
 

@@ -8,18 +8,18 @@ import { wanTimeoutMs, wanTimeoutRangeMs } from './timeouts.ts'
 const never = Number.POSITIVE_INFINITY
 
 /**
- * A far link is pinged so often. A new one is pinged more often, since load can make the handshake
- * of a near link slow.
+ * A far link is pinged at this interval. A new one is pinged more often, since load can make
+ * the handshake of a near link slow.
  */
 const pingMs = 2000
 
 /**
- * One quick ack makes a link near. It is far again when all acks are so slow for so long, since
+ * One quick ack makes a link near. It is far again when all acks are this slow for this long, since
  * load and loss delay only some.
  */
 const slow = { roundTripMs: 500, forMs: 3000 }
 
-/** The round trip is the longest of so many samples. */
+/** The round trip is the longest of this many samples. */
 const samplesMax = 3
 
 export class Link {

@@ -37,7 +37,7 @@ export interface Timeouts {
   readonly repeatMs: number
   /** A member is suspect after this silence. */
   readonly quietMs: number
-  /** A member is suspect so long after a ping without an ack. */
+  /** A member is suspect this long after a ping without an ack. */
   readonly ackMs: number
   /** A suspect member is dead after this time. */
   readonly refuteMs: number

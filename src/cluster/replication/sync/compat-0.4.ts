@@ -22,7 +22,7 @@ import { inParts, type LastingAnswer } from './lasting-exchange.ts'
 
 type Digests = NonNullable<SyncRequest['lasting']>
 
-/** These releases remember a deletion for so long. */
+/** These releases remember a deletion for this long. */
 const rememberedMs = 86_400_000
 
 /** What has been exchanged with one such node in one channel. */

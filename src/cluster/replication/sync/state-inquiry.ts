@@ -6,7 +6,7 @@ import type { SyncRequest, SyncResponse } from '../../feed/messages.ts'
 export type Inquiry = NonNullable<SyncRequest['inquiry']>
 export type Shown = NonNullable<SyncResponse['shown']>
 
-/** An inquiry gets the values of so many slots of a channel. */
+/** An inquiry gets the values of this many slots of a channel. */
 export const slotsMax = 3
 
 /** Longer values are cut, which keeps the response within the size of a part. */
