@@ -1,8 +1,8 @@
 /** The real node code on a simulated clock and network. It shows the protocol, not the machine. */
-import { allAlive } from '../../test/support/virtual-wait.ts'
 import { setImmediate } from 'node:timers/promises'
 import type { Node } from 'lampfield'
 import type { VirtualCluster } from 'lampfield/testing'
+import { allAlive } from '../../test/support/virtual-wait.ts'
 import type { Built } from './build.ts'
 import { range, sum } from './numbers.ts'
 import { MeasurementError, type Bench, type Row, type Sizes } from './suite.ts'

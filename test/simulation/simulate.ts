@@ -4,6 +4,7 @@
  * and the seed repeats it.
  */
 import { AssertionError } from 'node:assert'
+import { setImmediate } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { Fingerprint } from './fingerprint.ts'
 import { simulateJoins } from './generators/joins.ts'
@@ -46,6 +47,9 @@ const fingerprint = values.hash || values.trace ? new Fingerprint(onAction) : un
 
 let failed = 0
 for (let seed = first; seed < first + histories && !(failed > 0 && values.first); seed += 1) {
+  // The event loop holds on to earlier clusters until it turns.
+  await setImmediate()
+
   const options = { size: Number(values.servers), isVerbose: values.verbose }
   await run(seed, options).catch((error: Error) => {
     failed += 1

@@ -1,4 +1,5 @@
 /** Runs a case on two releases, and judges whether the first one is clearly worse. */
+import { setImmediate } from 'node:timers/promises'
 import type { createNode } from 'lampfield'
 import { networks } from './networks.ts'
 import { scenarios } from './scenarios.ts'
@@ -45,6 +46,9 @@ export const cases: readonly Case[] = keysOf(scenarios).flatMap((scenario) =>
 )
 
 export async function run(each: Case, release: typeof createNode, seed = 1): Promise<Result> {
+  // Virtual time never yields to the event loop, which holds on to earlier clusters until it turns.
+  await setImmediate()
+
   const trial = new Trial(each, release, seed)
   await scenarios[each.scenario](trial)
   return trial.finish()
