@@ -1,5 +1,5 @@
 /** How late BLF lamps are while a large import shares a slow WAN link with them. */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Lan } from '../../test/support/lan.ts'
@@ -8,7 +8,7 @@ import { Daemon } from '../harness/daemon.ts'
 import { NamespaceHost } from '../harness/namespace-host.ts'
 import { writePhoneBook } from '../harness/phone-book.ts'
 import { linkSettleMs, openSites } from '../harness/sites.ts'
-import { counted, type Bench, type Row, type Suite } from '../harness/suite.ts'
+import { counted, MeasurementError, type Bench, type Row, type Suite } from '../harness/suite.ts'
 import { now, within } from '../harness/time.ts'
 
 const values = 50_000
@@ -31,7 +31,7 @@ interface Hosts {
 export const bulkImport: Suite = {
   title: `The daemon of a head office runs \`db import\` with ${counted(values, 'value')} (1.8 MB), and changes ${1000 / lampIntervalMs} BLF lamps a second. The WAN link to the daemon of a branch has ${kbitPerSecond / 1000} Mbit/s`,
   network: 'namespaces',
-  needs: ['perl', 'tc'],
+  needs: ['perl'],
 
   async run(bench) {
     for (const roundTripMs of roundTripsMs) {
@@ -44,13 +44,14 @@ export const bulkImport: Suite = {
 
     const row = bench.begin('no delay, limited by `tc tbf`')
     await using cleanup = new Cleanup()
-    const hosts = openShapedLan(cleanup)
-    await row.attempt(() => measureImport(bench, row, hosts))
+    await row.attempt(() => measureImport(bench, row, openShapedLan(cleanup)))
   },
 }
 
 /** A token bucket passes pings without delay, so the nodes take this link for a LAN. */
 function openShapedLan(cleanup: Cleanup): Hosts {
+  if (spawnSync('tc', ['-V']).status !== 0) throw new MeasurementError('it needs tc')
+
   const [office, branch] = new Lan(cleanup, 2).hosts as [string, string]
   const bucket = `rate ${kbitPerSecond}kbit burst 16kb latency 200ms`
   runIn(office, `tc qdisc add dev eth0 root tbf ${bucket}`)

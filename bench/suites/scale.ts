@@ -9,6 +9,8 @@ import { counted, type Bench, type Row, type Sizes, type Suite } from '../harnes
 import { now } from '../harness/time.ts'
 
 const products = ['Lampfield', 'bare gossipsub']
+/** A larger `--nodes` is meant for another suite of the run. */
+const processesMax = 30
 const defaultKeys = 10
 /** By then V8 has done most of the work that follows a start. */
 const calmMs = 8000
@@ -17,7 +19,8 @@ const idle = { samples: 5, eachMs: 2000 }
 const changes = { warmUps: 200, measured: 100 }
 
 function countsOf({ nodes, isPublished }: Sizes): readonly number[] {
-  return nodes ?? (isPublished ? [16] : [1, 3, 16, 30])
+  if (nodes !== undefined && Math.max(...nodes) <= processesMax) return nodes
+  return isPublished ? [16] : [1, 3, 16, processesMax]
 }
 
 function rowOf(count: number, product: string): string {
