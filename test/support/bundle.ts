@@ -90,9 +90,9 @@ export async function bundle(source: string): Promise<string> {
   return isCurrent(outfile, 'src', 'test') ? outfile : buildForNode(join(root, source), outfile)
 }
 
-/** Builds a program with sources that these plugins change. The next build replaces the file. */
-export function bundleVariant(source: string, plugins: Plugin[]): Promise<string> {
-  const outfile = join(cache, `lampfield-variant-${source.replaceAll('/', '-')}.mjs`)
+/** Builds a program with sources that these plugins change. The next build of this name replaces it. */
+export function bundleVariant(source: string, name: string, plugins: Plugin[]): Promise<string> {
+  const outfile = join(cache, `lampfield-${name}-${source.replaceAll('/', '-')}.mjs`)
   return buildForNode(join(root, source), outfile, plugins)
 }
 

@@ -29,8 +29,10 @@ const asteriskFiles = {
     '[general]\nenabled = yes\nbindaddr = 127.0.0.1\n[test]\nsecret = test\nread = call\n',
 }
 
+/** Compression would take most of the time, and tells nothing about an earlier release. */
 async function buildPackages(...releases: readonly Release[]): Promise<void> {
   const script = `mkdir "$3"; cd "$3"; git -C "$1" archive "$2" | tar -x
+    sed -i 's/-Zxz -z1 /-Znone /' src/packaging/build
     ln -s "$1/node_modules"; npm run deb; mv *.deb "../$3.deb"`
   for (const release of releases) {
     await execute('sh', ['-ec', script, 'sh', root, revisions[release], release], {

@@ -81,7 +81,7 @@ async function runHistories(kind: Kind, fault: Fault, variant: Variant): Promise
   const { servers, seed = 1 } = fault
   // The simulator runs if it is called by its real path.
   return runProgram(process.execPath, [
-    await realpath(await buildSimulator(kind, fault, variant)),
+    await realpath(await (variant === 'mutant' ? buildMutant(kind, fault) : buildControl(kind))),
     `${variant === 'mutant' ? historiesMax : 1}`,
     `${seed}`,
     '--first',
@@ -90,29 +90,36 @@ async function runHistories(kind: Kind, fault: Fault, variant: Variant): Promise
   ])
 }
 
-async function buildSimulator(
-  kind: Kind,
-  { find, replace }: Fault,
-  variant: Variant,
-): Promise<string> {
-  const [simulator, filter] =
-    kind === 'bridge'
-      ? ['test/simulation/generators/bridge.ts', /src\/asterisk\/.*\.ts$/]
-      : ['test/simulation/simulate.ts', /src\/(cluster|model)\/.*\.ts$/]
+const simulatorOf = (kind: Kind): string =>
+  kind === 'bridge' ? 'test/simulation/generators/bridge.ts' : 'test/simulation/simulate.ts'
 
+const controlBuilds: Record<string, Promise<string>> = {}
+
+function buildControl(kind: Kind): Promise<string> {
+  const simulator = simulatorOf(kind)
+  controlBuilds[simulator] ??= bundleVariant(simulator, 'control', [withoutLibp2p, staysInPlace])
+  return controlBuilds[simulator]
+}
+
+async function buildMutant(kind: Kind, { find, replace }: Fault): Promise<string> {
+  const filter = kind === 'bridge' ? /src\/asterisk\/.*\.ts$/ : /src\/(cluster|model)\/.*\.ts$/
   const pattern = patternOf(find)
   let count = 0
   const edit = async ({ path }: OnLoadArgs): Promise<OnLoadResult> => {
     const source = await readFile(path, 'utf8')
-    const contents = source.replace(pattern, (original) => {
+    const contents = source.replace(pattern, () => {
       count += 1
-      return variant === 'mutant' ? replace : original
+      return replace
     })
     return { contents, loader: 'ts' }
   }
   const mutation: Plugin = { name: 'fault', setup: (bundler) => bundler.onLoad({ filter }, edit) }
 
-  const program = await bundleVariant(simulator, [withoutLibp2p, mutation, staysInPlace])
+  const program = await bundleVariant(simulatorOf(kind), 'mutant', [
+    withoutLibp2p,
+    mutation,
+    staysInPlace,
+  ])
   if (count !== 1) throw new Error(`the source contains this ${count} times, not once: ${find}`)
   return program
 }

@@ -272,7 +272,7 @@ describe('an AstDB key of a user', () => {
     await a.node.set('shared_db', 'CF/105', '0900')
     await cluster.pass(20_000)
     expect([...b.asterisk.database]).toEqual([['DND/104', 'YES']])
-    expect(a.bridge!.status().problems).toEqual([expect.stringContaining('need a cluster key')])
+    expect(a.bridge!.status().problems).toEqual([expect.stringContaining('needs a cluster key')])
   })
 })
 
