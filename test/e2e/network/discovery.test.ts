@@ -25,7 +25,7 @@ const withoutSupplement: Plugin = {
 }
 
 const programs = {
-  '@libp2p/mdns alone': await bundleVariant('src/cli/main.ts', [withoutSupplement]),
+  '@libp2p/mdns alone': await bundleVariant('src/cli/main.ts', 'mdns-alone', [withoutSupplement]),
   'release 0.2': await bundleRevision('0348c29'),
   'release 0.3': await bundleRevision('c085828'),
   'release 0.4': await bundleRevision('a9c76c5'),
