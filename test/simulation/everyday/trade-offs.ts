@@ -23,4 +23,11 @@ export const tradeOffs: readonly TradeOff[] = [
     reason:
       'Most servers are ready sooner, and some of those that restart right after them later. The average is lower.',
   },
+  {
+    cases: /^import mesh-300ms busy peer-/,
+    measure: 'convergedMs',
+    upTo: 18_000,
+    reason:
+      'Here a step takes about as long as drain() waits. An import ends sooner if all sites time out, and are then no longer awaited.',
+  },
 ]
