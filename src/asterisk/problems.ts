@@ -67,9 +67,9 @@ export function* remoteProblems(node: Node): Generator<Symptom> {
     const { name, entity } = member
     const state = asteriskOf(member)
     if (state === 'connected' || state === 'none') continue
-    if (others.some((other) => other !== member && other.entity === entity && mayBeActive(other))) {
-      continue
-    }
+
+    const partners = others.filter((other) => other !== member && other.entity === entity)
+    if (partners.some(mayBeActive)) continue
 
     const about = {
       kind: 'remote-asterisk',
@@ -98,10 +98,10 @@ const isLive = ({ status }: MemberView): boolean => status === 'alive' || status
 const mayBeActive = (member: MemberView): boolean =>
   ['connected', 'unknown'].includes(asteriskOf(member))
 
-/** It is `unknown` until a daemon has finished its start, and `none` for one without a bridge. */
-function asteriskOf({
-  facts,
-}: MemberView): 'connected' | 'booting' | 'silent' | 'none' | 'unknown' {
+/** The state is `unknown` until a daemon has finished its start, and `none` without a bridge. */
+type AsteriskState = 'connected' | 'booting' | 'silent' | 'none' | 'unknown'
+
+function asteriskOf({ facts }: MemberView): AsteriskState {
   const { asterisk, booting } = facts
   if (asterisk === undefined) return Object.keys(facts).length === 0 ? 'unknown' : 'none'
   if (asterisk !== 'silent') return 'connected'

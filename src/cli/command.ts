@@ -16,7 +16,7 @@ export const commonFlags = {
 interface Description<Usage extends string, Flag extends string> {
   /** As it is typed, such as `mwi get <mailbox>`. */
   readonly usage: Usage
-  /** Its line in the list of commands, which must fit 80 columns. */
+  /** The line in the list of commands, which must fit 80 columns. */
   readonly summary: string
   readonly help: string
   /** Help by flag, such as `--channel <event>`. */
@@ -109,7 +109,7 @@ export function query<Result, Usage extends string, Flag extends string = never>
   }
 }
 
-/** The same command under a second name. */
+/** Returns the same command under a second name. */
 export function alias(usage: string, original: Command): Command {
   const summary = `The same as "${original.usage.replace(/ [<[].*/, '')}"`
   return { ...original, usage, summary, help: `${summary}.`, examples: [] }

@@ -46,7 +46,7 @@ export const installationCommands: readonly Command[] = [
     help: 'Writes a new cluster key into a file, for key_file of all servers. "lampfield invite" and "lampfield join" do this automatically.',
     examples: ['keygen /etc/lampfield/cluster.key'],
     async run({ args: [file], terminal }) {
-      // Its nodes could not connect any more.
+      // A new key would lock this server out of its cluster.
       if (existsSync(file)) {
         throw new CommandError(
           `${file} exists, and a key is never overwritten: give another name, or move the file away`,

@@ -26,7 +26,7 @@ export interface Setting<Value> {
   readonly placeholder: string
   /** The default, as one would write it. */
   readonly usual: string
-  /** Its first sentence is the help of the flag. */
+  /** The description of the setting. The help of its flag is the first sentence. */
   readonly help: string
   readonly isList: boolean
   readonly read: (given: readonly Given[], faults: Finding[]) => Value

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { hostOf, isLoopback, parsePeer, peerText } from '../../cluster/network/address.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import { ifUnreachable } from '../../control/client/fallbacks.ts'
-import type { Member } from '../../control/schemas.ts'
+import type { Member, NodeInfo } from '../../control/schemas.ts'
 import { invalid } from '../../model/error.ts'
 import { readClusterKeys } from '../configuration/cluster-key.ts'
 import type { Call } from '../command.ts'
@@ -204,7 +204,8 @@ async function confirm(
 /** Restarts the node if it is that of the service. Resolves with false if a person must do so. */
 async function restart(call: ClusterCall, { cluster }: Invitation): Promise<boolean> {
   const { client } = call
-  const readNode = () => client.node().catch(ifUnreachable(undefined))
+  const readNode = (): Promise<NodeInfo | undefined> =>
+    client.node().catch(ifUnreachable(undefined))
   const unit = await readUnit()
   const running = await readNode()
   const isOfUnit =

@@ -15,6 +15,9 @@ export const attemptsPerLong = { unknown: 2, far: 4, near: 8 } as const
 /** More simultaneous handshakes of one kind would only slow each other down. */
 const dialsMax = 4
 
+/** A handshake gets two spare round trips, since its estimate comes from a single one. */
+const handshakeTripsMax = handshakeTrips + 2
+
 export interface Dial {
   /** Each kind has its own limit, because behind NAT only the user's addresses lead anywhere. */
   readonly kind: 'member' | 'configured' | 'remembered'
@@ -70,7 +73,7 @@ export class Dials {
   isSlowHandshake(seedAddress: string): boolean {
     return this.#ofSeed(seedAddress).some(
       ([, { beganAt, roundTripMs }]) =>
-        this.clock.now() < beganAt + 1.25 * handshakeTrips * roundTripMs,
+        this.clock.now() < beganAt + handshakeTripsMax * roundTripMs,
     )
   }
 
