@@ -10,16 +10,20 @@ const sample = cases.filter(
 
 describe('the everyday comparison', () => {
   test.for(sample)('finds nothing clearly worse than in the last release: $name', async (each) => {
-    const comparison = await compare(each, createNode, await libraryOf('0.7'))
+    const comparison = await compare(each, createNode, await libraryOf('0.8'))
     expect(comparison.worse, `\n${heading}\n${rowOf(each, comparison)}\n`).toEqual([])
   })
 
   test.for([
-    ['job relay idle complete', 'lost'],
-    ['start-new lan idle peer-frozen', 'readyMs'],
-  ])('finds that 0.7 is worse than 0.6 in the case "%s"', async ([name, measure]) => {
-    const each = cases.find((other) => other.name === name)!
-    const { worse } = await compare(each, await libraryOf('0.7'), await libraryOf('0.6'))
-    expect(worse).toContain(measure)
-  })
+    ['0.7', '0.6', 'job relay idle complete', 'lost'],
+    ['0.7', '0.6', 'start-new lan idle peer-frozen', 'readyMs'],
+    ['0.8', '0.7', 'late-network subnets idle complete', 'stale'],
+  ] as const)(
+    'finds that %s is worse than %s in the case "%s"',
+    async ([release, earlier, name, measure]) => {
+      const each = cases.find((other) => other.name === name)!
+      const { worse } = await compare(each, await libraryOf(release), await libraryOf(earlier))
+      expect(worse).toContain(measure)
+    },
+  )
 })

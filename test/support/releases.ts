@@ -9,6 +9,7 @@ export const revisions = {
   '0.5': '999e915',
   '0.6': 'aa0db69',
   '0.7': 'c6ca89a',
+  '0.8': '05ed2a6',
 } as const
 export type Release = keyof typeof revisions
 

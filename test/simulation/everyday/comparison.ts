@@ -25,6 +25,7 @@ type Measure = keyof Result
 const bounds: Record<Measure, (theirs: number) => number> = {
   lost: () => 0,
   flickers: (count) => count,
+  stale: (count) => count,
   readyMs: (ms) => 1.3 * ms + 500,
   stopMs: (ms) => 1.3 * ms + 100,
   convergedMs: (ms) => 1.3 * ms + 500,
@@ -101,6 +102,7 @@ const seconds = (ms: number): string => (ms / 1000).toFixed(1)
 const columns: Record<Measure, [heading: string, format: (value: number) => string]> = {
   lost: ['lost', String],
   flickers: ['flickers', String],
+  stale: ['ready, stale', String],
   readyMs: ['ready (s)', seconds],
   stopMs: ['stop (s)', seconds],
   convergedMs: ['converged (s)', seconds],
@@ -108,7 +110,7 @@ const columns: Record<Measure, [heading: string, format: (value: number) => stri
 }
 
 const lineOf = (name: string, cells: readonly string[]): string =>
-  name.padEnd(44) + cells.map((cell) => cell.padStart(15)).join('')
+  name.padEnd(42) + cells.map((cell) => cell.padStart(15)).join('')
 
 export const heading = lineOf(
   '',

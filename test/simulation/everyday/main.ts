@@ -1,4 +1,4 @@
-/** `npm run simulate:everyday -- [regular expression for the cases] [--of 0.7] [--against 0.6]` */
+/** `npm run simulate:everyday -- [regular expression for the cases] [--of 0.8] [--against 0.7]` */
 import { parseArgs } from 'node:util'
 import { createNode } from 'lampfield'
 import { libraryOf, revisions, type Release } from '../../support/releases.ts'

@@ -17,6 +17,12 @@ const mesh =
 export const networks = {
   lan: () => ({ pbx1: [], pbx2: [], pbx3: [] }),
 
+  /** Multicast does not cross the router, so each server has the other one as a peer. */
+  subnets(hub) {
+    hub.line(['pbx2'], { roundTripMs: 1 })
+    return { pbx1: ['pbx2'], pbx2: ['pbx1'] }
+  },
+
   branches(hub) {
     for (const name of ['branch1', 'branch2']) hub.line([name], dsl)
     return { pbx1: [], pbx2: [], branch1: ['pbx1'], branch2: ['pbx1'] }

@@ -32,6 +32,24 @@ export const scenarios = {
     }
   },
 
+  /**
+   * A server misses a write while it is down. After its restart, its switch port or VPN takes 4
+   * seconds to pass packets.
+   */
+  async 'late-network'(trial) {
+    await trial.establish()
+    const { servers, cluster } = trial
+    const late = servers.at(-1)!
+    await trial.stop(late)
+    await trial.write(servers[0]!, 1)
+    await cluster.pass(10_000)
+
+    trial.begin()
+    cluster.hub.partition([late.name])
+    cluster.clock.after(4000, () => cluster.hub.heal())
+    await trial.start([late])
+  },
+
   /** It runs on the LAN of the head office, without a data directory. */
   async job(trial) {
     await trial.establish()

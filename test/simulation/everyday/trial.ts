@@ -18,6 +18,8 @@ export interface Result {
   lost: number
   /** How often a server dropped a lamp or a value that had not changed. */
   flickers: number
+  /** Nodes that reported ready without a value that a running server had before they started. */
+  stale: number
   /** The longest time that a node took from its start until it had joined. */
   readyMs: number
   /** The longest time that a stop took. */
@@ -39,11 +41,14 @@ const stepMs = 25
 const emptyResult = (): Result => ({
   lost: 0,
   flickers: 0,
+  stale: 0,
   readyMs: 0,
   stopMs: 0,
   convergedMs: 0,
   bytes: 0,
 })
+
+const hasValue = (node: Node, key: string): boolean => node.get(db, key) !== undefined
 
 export class Trial {
   readonly cluster: VirtualCluster
@@ -108,6 +113,11 @@ export class Trial {
 
   /** Resolves when they have joined. */
   async start(servers: readonly VirtualServer[]): Promise<void> {
+    const running = [...this.#running]
+    const existingKeys = this.#written.filter((key) =>
+      running.some(({ node }) => hasValue(node, key)),
+    )
+
     for (const server of servers) {
       const prepare = async (): Promise<void> => {
         for (const lamp of this.#lampsOf(server)) {
@@ -119,7 +129,16 @@ export class Trial {
       this.#networks.push(server.network)
     }
 
-    const tookMs = await this.#timeUntil(() => servers.every(({ node }) => node.hasJoined()))
+    const joining = new Set(servers.map(({ node }) => node))
+    const tookMs = await this.#timeUntil(() => {
+      for (const node of joining) {
+        if (!node.hasJoined()) continue
+
+        joining.delete(node)
+        if (!existingKeys.every((key) => hasValue(node, key))) this.#result.stale += 1
+      }
+      return joining.size === 0
+    })
     this.#result.readyMs = Math.max(this.#result.readyMs, tookMs)
   }
 
