@@ -36,6 +36,7 @@ export {
   type SummaryOf,
   type ValueOf,
 } from './model/channel.ts'
+export type { Condition, ConditionKind, Severity } from './model/condition.ts'
 export { deviceStates, type DeviceState } from './model/device-state.ts'
 export type { EntityId } from './model/entity-id.ts'
 export { LampfieldError, type ErrorCode } from './model/error.ts'

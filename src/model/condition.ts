@@ -18,6 +18,8 @@ export const severities = {
   },
   note: { failsCheck: false, meaning: 'Information that may need no action.' },
 } as const
+
+/** `alarm`, `pending` (normal shortly after a start), `maintenance` or `note`. */
 export type Severity = keyof typeof severities
 
 interface Row {
@@ -121,16 +123,19 @@ export const conditionKinds = {
   },
 } satisfies Readonly<Record<string, Row>>
 
+/** Such as `server-dead` or `joining`. The manual lists all kinds. Later releases can add more. */
 export type ConditionKind = keyof typeof conditionKinds
 export type LibraryKind = keyof typeof libraryKinds
 
+/** One finding about the health of a node: see `Node.conditions`. */
 export interface Condition {
   readonly kind: ConditionKind
   /** Distinguishes it from others of its kind. The message can change while it lasts, and this cannot. */
   readonly subject: string
   readonly severity: Severity
-  /** The server that it concerns, and its name. */
+  /** The server that it concerns. */
   readonly entity: EntityId
+  /** The name of that server. */
   readonly server: string
   readonly message: string
   /** Empty if the message contains it. */

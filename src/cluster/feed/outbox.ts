@@ -75,6 +75,13 @@ export class Outbox {
     this.#changes.push(change)
   }
 
+  /** Like `add`, but overwrites a waiting change of the key, so that no reader sees its value. */
+  replace(channel: string, key: string, text: string): void {
+    const waiting = this.#last.get(channel)?.get(key)
+    if (waiting === undefined) this.add(channel, key, text)
+    else waiting.text = text
+  }
+
   /** Takes as many changes as the budget allows, by transaction. */
   take(budget: Budget): Change[][] {
     const transactions = new Map<number, Change[]>()

@@ -78,7 +78,11 @@ export class OwnFeed extends Feed {
       this.entryCount += added
     }
 
-    this.#outbox.add(channel, key, text)
+    // Other nodes announce a member as soon as they read its first description, so that one must
+    // contain everything that the application has set before the start.
+    const isFirstDescription = channel === descriptionKey.channel && this.length === 0
+    if (isFirstDescription) this.#outbox.replace(channel, key, text)
+    else this.#outbox.add(channel, key, text)
   }
 
   /** Writes waiting changes, and returns the message that publishes them. */

@@ -101,6 +101,8 @@ export class Engine {
 
   async join(): Promise<void> {
     const { network, memberlist, detector, dialler, gossip, readiness } = this.parts
+    // The application can have changed its metadata in `prepare`.
+    this.describe()
     await gossip.prepare()
     await network.start(memberlist.self.feed.identity, this.#networkHandlers())
 

@@ -54,9 +54,10 @@ export class Monitor {
     this.#inherited = byId(node.store.alarms)
   }
 
-  /** How many `Alarm`s have begun and are not over. */
+  /** How many `Alarm`s have begun and are not over. Notes, such as `unheard`, are not counted. */
   get alarmCount(): number {
-    return [...this.#open.values()].filter(({ kind }) => isLibraryKind(kind)).length
+    const open = [...this.#open.values()]
+    return open.filter(({ kind, severity }) => isLibraryKind(kind) && severity === 'alarm').length
   }
 
   /** Whether this alarm has begun and is not over. */

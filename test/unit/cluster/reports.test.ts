@@ -1,5 +1,5 @@
 /** What a node tells of itself and of others: facts, reasons, alarms and changes. */
-import type { NodeEvents } from 'lampfield'
+import type { MemberView, Node, NodeEvents } from 'lampfield'
 import { entityIdOf, VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 import { allAlive } from '../../support/virtual-wait.ts'
@@ -49,6 +49,71 @@ describe('the facts of a server', () => {
   })
 })
 
+describe('the first member event of a server', () => {
+  const facts = { page: 'http://pbx2' }
+  const introduced = { facts, standby: true }
+
+  function introduce(node: Node): void {
+    node.introduce(() => facts)
+    node.standBy(true)
+  }
+
+  /** Records how `members()` shows a server at the moment of each event that reports it alive. */
+  function recordArrivals(node: Node): (MemberView | undefined)[] {
+    const views: (MemberView | undefined)[] = []
+    node.addEventListener('member', ({ detail }) => {
+      if (detail.to === 'alive') views.push(node.members().find(({ name }) => name === detail.name))
+    })
+    return views
+  }
+
+  test.for(['before the start', 'in prepare'])('shows what it set %s', async (when) => {
+    const { cluster, servers } = await startServers(2)
+    const [viewer, joiner] = servers
+    await joiner.stop()
+    await cluster.pass(1000)
+    const arrivals = recordArrivals(viewer.node)
+
+    if (when === 'in prepare') await joiner.start({ prepare: async () => introduce(joiner.node) })
+    else await joiner.start({}, introduce)
+    await allAlive(cluster)
+    expect(arrivals).toMatchObject([introduced])
+  })
+
+  test('shows metadata that changed in prepare, even if the feed arrives in parts', async () => {
+    const { cluster, servers } = await startServers(2)
+    const [viewer, joiner] = servers
+    await joiner.stop()
+    await cluster.pass(1000)
+    const arrivals = recordArrivals(viewer.node)
+
+    let page = 'unknown'
+    const prepare = async (): Promise<void> => {
+      joiner.node.introduce(() => ({ page }))
+      for (let number = 0; number < 1000; number += 1) {
+        void joiner.node.set('device_state', `Custom:${'x'.repeat(300)}${number}`, 'INUSE')
+      }
+      page = facts.page
+    }
+    await joiner.start({ prepare })
+    await allAlive(cluster)
+    expect(arrivals).toMatchObject([{ facts }])
+  })
+
+  test('shows its current metadata to a node that joins later', async () => {
+    const { cluster, servers } = await startServers(2)
+    const [viewer, other] = servers
+    await viewer.stop()
+    introduce(other.node)
+    await cluster.pass(1000)
+
+    let arrivals: unknown[] = []
+    await viewer.start({}, (node) => void (arrivals = recordArrivals(node)))
+    await allAlive(cluster)
+    expect(arrivals).toMatchObject([introduced])
+  })
+})
+
 describe('a node', () => {
   test('reports a dead server that shares its host name, even after a restart', async () => {
     const { cluster, servers } = await startServers(3, { name: 'freepbx' })
@@ -90,16 +155,29 @@ describe('a node', () => {
     expect(changes).toEqual([[], []])
   })
 
-  test('does not start as a standby after it refused standBy while stopped', async () => {
+  test('starts as a standby after standBy was called while it was stopped', async () => {
     const { cluster, servers } = await startServers(1)
     const { node } = servers[0]
     await servers[0].stop()
-    expect(() => node.standBy(true)).toThrow(expect.objectContaining({ code: 'not-running' }))
+    node.standBy(true)
 
     await cluster.letRun(node.start())
     const [other] = await cluster.add(1)
     await cluster.pass(3000)
-    expect(other!.node.members()[1]).toMatchObject({ standby: false })
+    expect(other!.node.members()[1]).toMatchObject({ standby: true })
+  })
+
+  test('dials the peers that usePeers gave it before the start', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'], { roundTripMs: 1 })
+    const [office, branch] = (await cluster.add(2)) as Servers
+    await branch.stop()
+    await cluster.pass(5000)
+    expect(office.node.members()).toHaveLength(1)
+
+    await branch.start({}, (node) => node.usePeers(['server1']))
+    await allAlive(cluster)
+    expect(office.node.members()[1]).toMatchObject({ name: 'server2', status: 'alive' })
   })
 
   test.for([

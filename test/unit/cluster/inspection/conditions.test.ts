@@ -9,7 +9,7 @@ import { VirtualSite } from '../../../support/bridge/virtual-site.ts'
 type Three = [VirtualServer, VirtualServer, VirtualServer]
 
 const conditionsOn = ({ node }: { readonly node: Node }): string[] =>
-  node.monitor.conditions().map(({ severity, kind, server }) => `${severity} ${kind} ${server}`)
+  node.conditions().map(({ severity, kind, server }) => `${severity} ${kind} ${server}`)
 
 /** What `on_alarm` gets from the nodes that `watch` is called for. */
 function hook() {
@@ -32,6 +32,35 @@ async function startWithDeadServer() {
   await cluster.pass(5000)
   return { cluster, a, b, dead, calls, watch }
 }
+
+describe('the health of a node, as an application reads it', () => {
+  test('names a dead server and the remedy', async () => {
+    const { a } = await startWithDeadServer()
+    expect(a.node.conditions()).toEqual([
+      {
+        kind: 'server-dead',
+        subject: expect.any(String),
+        severity: 'alarm',
+        entity: entityIdOf(3),
+        server: 'server3',
+        message: expect.stringContaining('server3 has crashed'),
+        remedy: expect.stringContaining('Start its node'),
+      },
+    ])
+  })
+
+  test('counts no alarm for a single node, which still emits the event "unheard"', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [{ node }] = (await cluster.add(1)) as Three
+    const kinds: string[] = []
+    node.addEventListener('alarm', ({ detail }) => kinds.push(detail.kind))
+    await cluster.pass(60_000)
+
+    expect(kinds).toEqual(['unheard'])
+    expect(node.stats()['alarms']).toBe(0)
+    expect(conditionsOn({ node })).toEqual(['note unheard server1'])
+  })
+})
 
 describe('invariant 21: the alarm for a dead server', () => {
   test('lasts for more than a day, and ends when it returns', async () => {
