@@ -36,6 +36,23 @@ jobs:
       - run: npm run lint
         if: ${{ !cancelled() }}
 
+  asterisk:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # Some tests build earlier releases from the history.
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 24
+          cache: npm
+      - run: sudo apt-get update && sudo apt-get install --yes acl debian-archive-keyring mmdebstrap nftables
+      - run: npm ci
+      # The servers are namespaces, which need root. CI stays set, so a missing tool fails the job.
+      - name: Test with the Asterisk of Debian 11
+        run: sudo --preserve-env=CI env "PATH=$PATH" npm run test:asterisk -- e2e/asterisk/
+
   debian:
     runs-on: ubuntu-latest
     timeout-minutes: 15
