@@ -25,6 +25,7 @@ export type JobEvent =
       readonly samples: readonly number[]
     }
   | { readonly kind: 'timeline'; readonly timeline: Timeline }
+  | { readonly kind: 'remark'; readonly sentence: string }
   | { readonly kind: 'left out'; readonly what: string; readonly reason: string }
 
 export type Outcome =

@@ -141,6 +141,9 @@ export class Run {
         case 'timeline':
           result.timeline ??= event.timeline
           break
+        case 'remark':
+          result.remarks.add(event.sentence)
+          break
         case 'left out':
           result.leftOut.set(labelOf({ name: event.what, baseline }), event.reason)
           break
@@ -182,7 +185,7 @@ export class Run {
       writeFileSync(`${path}.svg`, plotOf(result))
       if (result.suite.plan === undefined) this.#terminal.print(markdownOf(result))
     }
-    for (const message of result.omissions) this.#terminal.print(message)
+    for (const message of result.footnotes) this.#terminal.print(message)
   }
 
   #publish(result: Result): void {

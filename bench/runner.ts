@@ -46,6 +46,7 @@ async function run(job: Job): Promise<void> {
     sizes: job.sizes,
     begin,
     leaveOut,
+    remark: (sentence) => send({ kind: 'remark', sentence }),
     draw: (timeline) => send({ kind: 'timeline', timeline }),
   })
   send({ kind: 'done' })

@@ -20,6 +20,7 @@ import { names } from './suites/names.ts'
 import { partition } from './suites/partition.ts'
 import { profile } from './suites/profile.ts'
 import { real } from './suites/real.ts'
+import { recovery } from './suites/recovery.ts'
 import { relays } from './suites/relays.ts'
 import { scale } from './suites/scale.ts'
 import { tcpLoss } from './suites/tcp-loss.ts'
@@ -63,6 +64,7 @@ export const slowSuites: Suites = {
   cost,
   scale,
   asterisk,
+  recovery,
 }
 
 export const suites: Suites = { ...defaultSuites, ...furtherSuites, ...slowSuites }

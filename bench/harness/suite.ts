@@ -35,6 +35,8 @@ export interface Suite {
   readonly products?: readonly string[]
   /** Columns of text, which a reader needs to compare the rows. */
   readonly notes?: Readonly<Record<string, (row: string) => string>>
+  /** The suite waits no longer than this. A sample that reaches it is printed as "over 30 s". */
+  readonly limitMs?: number
   /** Makes the rows the points of a curve. The name of each row then begins with its number. */
   readonly axis?: Axis
   /** Only a suite that takes its sizes from the user has a plan. Its rows are printed one by one. */
@@ -65,6 +67,8 @@ export interface Bench {
   begin(row: string): Row
   /** Plots this timeline instead of the rows. */
   draw(timeline: Timeline): void
+  /** Adds a sentence below the table, for a condition that is known only at run time. */
+  remark(sentence: string): void
   leaveOut(what: string, reason: string): void
 }
 

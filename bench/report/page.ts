@@ -33,7 +33,7 @@ function sectionOf(result: Result): string {
     element('h2', result.name),
     element('p', `${result.title}.`),
     ...figures,
-    ...result.omissions.map((message) => element('p', message)),
+    ...result.footnotes.map((message) => element('p', message)),
   ].join('\n')
 }
 

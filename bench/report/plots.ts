@@ -3,7 +3,7 @@ import * as Plot from '@observablehq/plot'
 import { parseHTML } from 'linkedom'
 import type { Axis, Timeline } from '../harness/suite.ts'
 import { labelOf, type Result, type RowId } from './result.ts'
-import { format, summarise, type Summary } from './statistics.ts'
+import { format, formatUpTo, summarise, type Summary } from './statistics.ts'
 
 const width = 900
 const fontSize = 13
@@ -33,7 +33,7 @@ export function plotOf(result: Result): string {
   const {
     timeline,
     measures,
-    suite: { axis },
+    suite: { axis, limitMs },
   } = result
   if (timeline !== undefined) return figureOf([timelinePanel(timeline)], 1)
 
@@ -42,7 +42,9 @@ export function plotOf(result: Result): string {
   const labelLength = Math.max(...result.rows.map((row) => labelOf(row).length))
   const panels = measures.map((measure) => {
     const points = pointsOf(result, measure)
-    return isCurve ? curvePanel(measure, points, axis) : rowsPanel(measure, points, labelLength)
+    return isCurve
+      ? curvePanel(measure, points, axis)
+      : rowsPanel(measure, points, labelLength, limitMs)
   })
   const curveColumns = [1, 2, 4].includes(panels.length) ? 2 : 3
   return figureOf(panels, isCurve ? curveColumns : 1)
@@ -81,14 +83,19 @@ function curvePanel(measure: string, points: readonly Point[], axis: Axis): Pane
 }
 
 /** A line for each row of the table. Values that differ widely get a logarithmic scale. */
-function rowsPanel(measure: string, points: readonly Point[], labelLength: number): Panel {
+function rowsPanel(
+  measure: string,
+  points: readonly Point[],
+  labelLength: number,
+  limitMs?: number,
+): Panel {
   const lowest = Math.min(...points.map(({ low }) => low))
   const highest = Math.max(...points.map(({ high }) => high))
   const isWide = lowest > 0 && highest > 50 * lowest
   const horizontal = isWide
     ? logAxis(measure, decadesAround(lowest, highest))
     : linearAxis(measure, domainFromZero(points))
-  const text = ({ median }: Point): string => format(median)
+  const text = ({ median }: Point): string => formatUpTo(median, limitMs)
 
   return {
     height: 70 + 34 * points.length,

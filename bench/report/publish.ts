@@ -48,7 +48,7 @@ export function withResult(page: string, result: Result, { machine, load }: Cond
     markdownOf(result),
     `Suite \`${name}\`: ${conditions}.`,
     ...plot,
-    ...result.omissions,
+    ...result.footnotes,
   ])
 }
 

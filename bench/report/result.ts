@@ -26,6 +26,7 @@ export class Result {
   readonly title: string
   /** The reasons, by what could not be measured. */
   readonly leftOut = new Map<string, string>()
+  readonly remarks = new Set<string>()
   timeline: Timeline | undefined
 
   readonly #rows = new Map<string, ResultRow>()
@@ -51,9 +52,10 @@ export class Result {
     return this.#rows.size === 0
   }
 
-  /** A message for each thing that was left out. */
-  get omissions(): string[] {
-    return [...this.leftOut].map(([what, reason]) => `Left out: ${what}, because ${reason}.`)
+  /** The remarks, and a message for each thing that was left out. */
+  get footnotes(): string[] {
+    const omissions = [...this.leftOut].map(([what, why]) => `Left out: ${what}, because ${why}.`)
+    return [...this.remarks, ...omissions]
   }
 
   find(id: RowId): ResultRow | undefined {
@@ -76,6 +78,8 @@ export class Result {
       title: this.title,
       network: this.suite.network,
       figures: Object.fromEntries(this.measures.map((measure) => [measure, columnOf(measure)])),
+      limitMs: this.suite.limitMs,
+      remarks: [...this.remarks],
       leftOut: Object.fromEntries(this.leftOut),
     }
   }

@@ -16,3 +16,8 @@ export function summarise(samples: readonly number[]): Summary {
 export function format(value: number): string {
   return value.toLocaleString('en', { maximumSignificantDigits: 2 })
 }
+
+/** Formats a figure of a suite that may have stopped waiting at `limitMs`. */
+export function formatUpTo(value: number, limitMs = Infinity): string {
+  return value < limitMs ? format(value) : `over ${format(limitMs / 1000)} s`
+}

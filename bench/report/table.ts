@@ -1,12 +1,12 @@
 import { labelOf, type Result, type ResultRow } from './result.ts'
-import { format, summarise, type Summary } from './statistics.ts'
+import { formatUpTo, summarise, type Summary } from './statistics.ts'
 
 export function headOf({ measures, suite }: Result): string[] {
   return ['', ...measures, ...Object.keys(suite.notes ?? {})]
 }
 
 export function cellsOf({ measures, suite }: Result, row: ResultRow): string[] {
-  const figures = measures.map((measure) => cellOf(row.samples.get(measure)))
+  const figures = measures.map((measure) => cellOf(row.samples.get(measure) ?? [], suite.limitMs))
   const notes = Object.values(suite.notes ?? {}).map((noteOf) => noteOf(row.name))
   return [labelOf(row), ...figures, ...notes]
 }
@@ -27,24 +27,26 @@ export function pad(cells: readonly string[], widths: readonly number[]): string
   return cells.map((cell, column) => cell.padEnd(widths[column]!))
 }
 
-/** Reads a cell back from the table in a piece of Markdown. */
+/** Reads a cell back from the table in a piece of Markdown. "over 30 s" is read as Infinity. */
 export function readSummary(markdown: string, row: string, measure: string): Summary | undefined {
   const lines = markdown.match(/^\|.+/gm) ?? []
   const [head = [], ...body] = lines.map((line) => line.split(/ *\| */).slice(1))
   const cell = body.find(([name]) => name === row)?.[head.indexOf(measure)]
-  const [median, low, high] =
-    cell
-      ?.replaceAll(',', '')
-      .match(/-?[\d.]+/g)
-      ?.map(Number) ?? []
+  const figures = cell?.replaceAll(',', '').match(/over [\d.]+ s|-?[\d.]+/g) ?? []
+  const [median, low, high] = figures.map((text) =>
+    text.startsWith('over') ? Infinity : Number(text),
+  )
   if (median === undefined) return undefined
   return { median, low: low ?? median, high: high ?? median }
 }
 
-function cellOf(samples: readonly number[] = []): string {
+function cellOf(samples: readonly number[], limitMs = Infinity): string {
   if (samples.length === 0) return '-'
 
-  const { low, median, high } = summarise(samples)
-  if (format(low) === format(high)) return format(median)
-  return `${format(median)} (${format(low)} to ${format(high)})`
+  // The true time of a sample at the limit is unknown, so it must not be averaged with another.
+  const summary = summarise(samples.map((sample) => (sample < limitMs ? sample : Infinity)))
+  const [low, median, high] = [summary.low, summary.median, summary.high].map((value) =>
+    formatUpTo(value, limitMs),
+  )
+  return low === high ? median! : `${median} (${low} to ${high})`
 }

@@ -1,13 +1,10 @@
 /** Two real Asterisk servers that share states through Lampfield, or by SIP PUBLISH. */
-import { relative } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { has } from '../../test/support/machine.ts'
-import { hasAsterisk } from '../../test/support/pbx/debian.ts'
 import { plain, publication } from '../../test/support/pbx/plain.ts'
 import { startPbxServers, type Kind, type PbxServer } from '../../test/support/pbx/server.ts'
-import { executableOf } from '../harness/build.ts'
 import { Cleanup } from '../harness/cleanup.ts'
 import { range } from '../harness/numbers.ts'
+import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../harness/pbx.ts'
 import { cpuMs } from '../harness/processes.ts'
 import { counted, type Bench, type Row, type Suite } from '../harness/suite.ts'
 import { now, repeatUntil, within } from '../harness/time.ts'
@@ -26,12 +23,7 @@ export const asterisk: Suite = {
   network: 'namespaces',
 
   async run(bench) {
-    // The namespaces of a suite have no route to Debian's mirrors.
-    if (!has('root') || !hasAsterisk(plain.suite)) {
-      const reason =
-        'it needs root, and the Debian with Asterisk that "npm run test:asterisk" downloads once'
-      return bench.leaveOut('asterisk', reason)
-    }
+    if (!canRunAsterisk()) return bench.leaveOut('asterisk', asteriskRequirement)
 
     const bridged = bench.begin('through Lampfield')
     await bridged.attempt(() => measureWithLampfield(bench, bridged))
@@ -45,12 +37,7 @@ export const asterisk: Suite = {
 async function measureWithLampfield(bench: Bench, row: Row): Promise<void> {
   await using cleanup = new Cleanup()
   const servers = await startPbxServers(cleanup, [plain, plain])
-
-  const executable = `/srv/${relative('.', executableOf(bench.lampfield))}`
-  for (const server of servers) {
-    await server.write('/usr/local/bin/lampfield', `#!/bin/sh\nexec node ${executable} "$@"\n`)
-    await server.run('lampfield asterisk setup --yes')
-  }
+  await setUpLampfield(servers, bench.lampfield)
   await measure({ writer: servers[0]!, reader: servers[1]! }, row)
 }
 
@@ -157,11 +144,6 @@ async function timeChange(
   const setAt = now()
   setState(writer, device, state)
   return (await shown) - setAt
-}
-
-/** It does not wait for the response. */
-function setState({ manager }: PbxServer, device: string, state: string): void {
-  void manager.action('Setvar', { Variable: `DEVICE_STATE(${device})`, Value: state })
 }
 
 /** Resolves with the time at which the server has reported the state for all these devices. */

@@ -9,6 +9,7 @@ import { plotOf } from '../../bench/report/plots.ts'
 import { tablesFile, withResult } from '../../bench/report/publish.ts'
 import { compareTimes, quotations } from '../../bench/report/quotations.ts'
 import { Result } from '../../bench/report/result.ts'
+import { readSummary } from '../../bench/report/table.ts'
 import { readSection } from '../../bench/report/sections.ts'
 import { makeDirectory } from '../support/machine.ts'
 import { read, root } from '../support/manual-pages.ts'
@@ -124,10 +125,11 @@ describe('npm run bench', () => {
   })
 })
 
-function resultOf(name: string, samples = [1], baseline?: string): Result {
+function resultOf(name: string, samples = [1], baseline?: string, limitMs?: number): Result {
   const suite = {
     title: 'A title',
     network: 'loopback',
+    limitMs,
     axis: { label: 'nodes', scale: 'log' },
   } as const
   const result = new Result(name, suite, { seed: 1, heartbeatMs: 1000, isQuick: true })
@@ -147,6 +149,16 @@ describe('the published tables', () => {
 
   test('show the median and the spread', () => {
     expect(publish('', resultOf('real', [9, 1, 2, 4]), 'revision a')).toContain('| 3 (1 to 9) ')
+  })
+
+  test.each([
+    [[30_000, 30_000], 'over 30 s', Infinity],
+    [[20, 2800, 30_000], '2,800 (20 to over 30 s)', 2800],
+    [[20, 30_000], 'over 30 s (20 to over 30 s)', Infinity],
+  ])('show %j ms, with a limit of 30 s, as "%s"', (samples, cell, median) => {
+    const table = publish('', resultOf('real', samples, undefined, 30_000), 'revision a')
+    expect(table).toContain(`| ${cell} |`)
+    expect(readSummary(table, '2 nodes', 'time (ms)')).toMatchObject({ median, high: Infinity })
   })
 
   test('each state the revision at which they were measured', () => {

@@ -1,0 +1,266 @@
+/**
+ * How long the lamps of one Asterisk stay wrong after a fault of the other one, with Lampfield and
+ * with Asterisk's own mechanisms. measurements.md describes the method.
+ */
+import { once } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Lan } from '../../test/support/lan.ts'
+import { corosyncRequirement, hasCorosync, startCorosync } from '../../test/support/pbx/corosync.ts'
+import { notifyMailbox, plain, publication } from '../../test/support/pbx/plain.ts'
+import { startPbxServers, type Kind, type PbxServer } from '../../test/support/pbx/server.ts'
+import { Cleanup } from '../harness/cleanup.ts'
+import { LampPanel, type Lamps } from '../harness/lamp-panel.ts'
+import { range } from '../harness/numbers.ts'
+import { asteriskRequirement, canRunAsterisk, setState, setUpLampfield } from '../harness/pbx.ts'
+import { counted, MeasurementError, type Bench, type Row, type Suite } from '../harness/suite.ts'
+import { now, repeatUntil } from '../harness/time.ts'
+
+/** Each repetition has its own pair of servers, so that no fault inherits an earlier one's damage. */
+const repetitions = 5
+const limitMs = 30_000
+/** Longer than all timeouts of the mechanisms. The longest is SIP's, which retransmits for 32 s. */
+const partitionMs = 40_000
+const devicesPerServer = 20
+
+/** Starts both Asterisks, and makes them share their states. */
+type Mechanism = (servers: readonly PbxServer[], bench: Bench) => Promise<void>
+
+const mechanisms: Readonly<Record<string, Mechanism>> = {
+  async Lampfield(servers, bench) {
+    await Promise.all(servers.map((server) => server.startAsterisk()))
+    await setUpLampfield(servers, bench.lampfield)
+  },
+
+  async 'SIP publication'(servers) {
+    for (const [index, server] of servers.entries()) {
+      await server.write('/etc/asterisk/publication.conf', publication(`10.77.0.${2 - index}`))
+      await server.startAsterisk()
+    }
+  },
+
+  res_corosync: startCorosync,
+}
+
+/** A server, with the devices and the mailbox whose states originate there. */
+interface Side {
+  readonly server: PbxServer
+  readonly host: string
+  readonly panel: LampPanel
+  readonly devices: readonly string[]
+  readonly mailbox: string
+}
+
+interface Pair {
+  readonly row: Row
+  readonly lan: Lan
+  /** The server that crashes and loses its network. */
+  readonly faulty: Side
+  readonly healthy: Side
+}
+
+export const recovery: Suite = {
+  title: `How long lamps stay wrong, in ${counted(repetitions, 'pair')} of Asterisk servers for each row`,
+  network: 'namespaces',
+  limitMs,
+
+  async run(bench) {
+    if (!canRunAsterisk()) return bench.leaveOut('recovery', asteriskRequirement)
+
+    await using cleanup = new Cleanup()
+    const pairs = await startPairs(bench, cleanup)
+    if (pairs.length === 0) return
+
+    const version = await pairs[0]!.healthy.server.run('asterisk -V')
+    bench.remark(`All servers ran ${version}.`)
+
+    for (const pair of pairs) await pair.row.attempt(() => measureChanges(pair))
+    await staggered(pairs, 1000, measureCrash)
+    await staggered(pairs, 5000, measureRestart)
+    await staggered(pairs, 1000, measurePartition)
+  },
+}
+
+/** The mechanisms alternate in the result, so that all meet the same load of the machine. */
+async function startPairs(bench: Bench, cleanup: Cleanup): Promise<Pair[]> {
+  const rows = chooseMechanisms(bench).map((name) => ({ name, row: bench.begin(name) }))
+
+  const pairs: Pair[] = []
+  for (const { name, row } of range(repetitions).flatMap(() => rows)) {
+    await row.attempt(async () => {
+      const lan = new Lan(cleanup, 2)
+      const servers = await startPbxServers(cleanup, range(2).map(kindOf), lan.hosts, false)
+      await mechanisms[name]!(servers, bench)
+
+      const [faulty, healthy] = servers.map((server, index) => sideOf(server, lan, index))
+      const pair = { row, lan, faulty: faulty!, healthy: healthy! }
+      await prepareLamps(pair)
+      pairs.push(pair)
+    })
+  }
+  return pairs
+}
+
+function chooseMechanisms(bench: Bench): string[] {
+  if (bench.isBaseline) return ['Lampfield']
+  if (hasCorosync()) return Object.keys(mechanisms)
+
+  bench.leaveOut('res_corosync', corosyncRequirement)
+  return Object.keys(mechanisms).filter((name) => name !== 'res_corosync')
+}
+
+/**
+ * Most of a measurement is waiting, so the pairs run side by side. Each has a head start on the
+ * next one, which keeps the bursts of work apart.
+ */
+async function staggered(
+  pairs: readonly Pair[],
+  headStartMs: number,
+  measure: (pair: Pair) => Promise<void>,
+): Promise<void> {
+  const measurements: Promise<void>[] = []
+  for (const pair of pairs) {
+    const measurement = pair.row.attempt(() => measure(pair))
+    measurements.push(measurement)
+    await Promise.race([measurement, sleep(headStartMs)])
+  }
+  await Promise.all(measurements)
+}
+
+/** Leaves the devices and the mailbox of each side lit on both servers. */
+async function prepareLamps({ faulty, healthy }: Pair): Promise<void> {
+  for (const side of [faulty, healthy]) await side.panel.connect(side.server)
+
+  for (const [side, other] of [
+    [faulty, healthy],
+    [healthy, faulty],
+  ] as const) {
+    // A change can be lost until the servers are connected.
+    const probe = `Custom:probe-${side.server.name}`
+    await repeatUntil(expectShown(other, lampsOf([probe], true)), () => {
+      setState(side.server, probe, 'NOT_INUSE')
+      setState(side.server, probe, 'INUSE')
+    })
+
+    // Asterisk sends no event when res_corosync removes the only state of a device. So the other
+    // server has an idle state of its own, as it does when a phone is configured on both.
+    setLamps(other, lampsOf(side.devices, false))
+    setLamps(side, lampsOf(side.devices, true))
+    await side.server.run(notifyMailbox(1, 0))
+    await expectShown(other, allLampsOf(side))
+  }
+}
+
+async function measureChanges({ row, faulty, healthy }: Pair): Promise<void> {
+  const timesMs: number[] = []
+  for (const change of range(200)) {
+    const lamp = lampsOf(['Custom:single'], change % 2 === 0)
+    const setAt = now()
+    setLamps(faulty, lamp)
+    timesMs.push((await expectShown(healthy, lamp)) - setAt)
+    await sleep(10)
+  }
+
+  // The first changes run code that V8 has not compiled yet.
+  row.add('a change (ms)', ...timesMs.slice(100))
+}
+
+async function measureCrash({ row, faulty, healthy }: Pair): Promise<void> {
+  await expectShown(healthy, allLampsOf(faulty))
+
+  // A shell that is already running sends the signal, so that its start is not measured.
+  const script = 'pid=$(cat /run/asterisk/asterisk.pid); echo; read line; kill -9 "$pid"'
+  const shell = faulty.server.spawn(['sh', '-c', script])
+  await once(shell.stdout!, 'data')
+  shell.stdin!.end('\n')
+
+  row.add('Asterisk crashes (ms)', await timeUntilShown(healthy, lampsOf(faulty.devices, false)))
+}
+
+async function measureRestart({ row, faulty, healthy }: Pair): Promise<void> {
+  await faulty.server.startAsterisk()
+  const connected = faulty.panel.connect(faulty.server)
+  row.add('a restart (ms)', await timeUntilShown(faulty, allLampsOf(healthy)))
+  await connected
+}
+
+/** To the healthy server, the start of a partition is the same as a power loss of the other one. */
+async function measurePartition({ row, lan, faulty, healthy }: Pair): Promise<void> {
+  // Asterisk has restored its custom devices after the crash, but not the mailbox.
+  await faulty.server.run(notifyMailbox(1, 0))
+  await expectShown(healthy, allLampsOf(faulty))
+  await expectShown(faulty, allLampsOf(healthy))
+
+  lan.unplug(faulty.host)
+  const partition = sleep(partitionMs)
+  const powerLoss = timeUntilShown(healthy, lampsOf(faulty.devices, false))
+  const changes = await Promise.all([changeLamps(faulty), changeLamps(healthy)])
+  row.add('power loss (ms)', await powerLoss)
+
+  await partition
+  lan.plug(faulty.host)
+  const expected = new Map(changes.flatMap((lamps) => [...lamps]))
+  const timesMs = await Promise.all([faulty, healthy].map((side) => timeUntilShown(side, expected)))
+  row.add('a partition heals (ms)', Math.max(...timesMs))
+}
+
+/** Ends every second call and hears the message. Returns the lamps of the side after that. */
+async function changeLamps(side: Side): Promise<Lamps> {
+  const devices = new Map(side.devices.map((device, index) => [device, index % 2 === 1]))
+  setLamps(side, new Map([...devices].filter(([, isOn]) => !isOn)))
+  await side.server.run(notifyMailbox(0, 1))
+  return new Map([...devices, [side.mailbox, false]])
+}
+
+function setLamps({ server }: Side, lamps: Lamps): void {
+  for (const [device, isOn] of lamps) setState(server, device, isOn ? 'INUSE' : 'NOT_INUSE')
+}
+
+/** Resolves with the time from now, or with `limitMs` if the lamps are still wrong then. */
+async function timeUntilShown({ panel }: Side, lamps: Lamps): Promise<number> {
+  const startedAt = now()
+  return Math.min(limitMs, (await panel.untilShown(lamps, limitMs)) - startedAt)
+}
+
+/** For lamps that must be right while there is no fault. Resolves with the moment. */
+async function expectShown({ server, panel }: Side, lamps: Lamps): Promise<number> {
+  const shownAt = await panel.untilShown(lamps, limitMs)
+  if (shownAt === Infinity) {
+    throw new MeasurementError(`the lamps of ${server.name} were wrong before a fault`)
+  }
+  return shownAt
+}
+
+function lampsOf(names: readonly string[], isOn: boolean): Lamps {
+  return new Map(names.map((name) => [name, isOn]))
+}
+
+function allLampsOf({ devices, mailbox }: Side): Lamps {
+  return lampsOf([...devices, mailbox], true)
+}
+
+function sideOf(server: PbxServer, lan: Lan, index: number): Side {
+  return {
+    server,
+    host: lan.hosts[index]!,
+    panel: new LampPanel(),
+    devices: range(devicesPerServer).map((number) => `Custom:${server.name}-${number}`),
+    mailbox: mailboxOf(index),
+  }
+}
+
+function mailboxOf(index: number): string {
+  return `${101 + index}@default`
+}
+
+function kindOf(index: number): Kind {
+  const pjsip = `[udp]
+type = transport
+protocol = udp
+bind = 0.0.0.0
+[mail]
+type = endpoint
+incoming_mwi_mailbox = ${mailboxOf(index)}
+#tryinclude publication.conf
+`
+  return { ...plain, files: { ...plain.files, 'pjsip.conf': pjsip } }
+}
