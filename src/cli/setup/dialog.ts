@@ -41,6 +41,12 @@ export function printWarnings(stdout: Output, notes: readonly string[]): void {
   for (const note of notes) stdout.write(`${paint(stdout, `note: ${note}`, 'yellow')}\n`)
 }
 
+export function printOldMechanisms(output: Output, warnings: readonly string[]): void {
+  for (const warning of warnings) {
+    output.write(`${paint(output, `warning: ${warning}`, 'yellow')}\n`)
+  }
+}
+
 export function printFailure(stdout: Output, problems: readonly string[]): void {
   stdout.write(`${paint(stdout, 'The setup failed, and has restored all files.', 'red')}\n`)
   for (const problem of problems) stdout.write(`problem: ${problem}\n`)
@@ -77,7 +83,16 @@ function notesOnCluster({ pbx }: Plan, { check, isBehindFirewall }: ClusterRepor
 }
 
 function headlineOf({ others, check }: ClusterReport): string {
-  const connected = 'Asterisk is connected.'
-  if (others.length > 0) return `${connected} Hints are shared with ${others.join(', ')}.`
-  return check.agreed ? `${connected} No other server runs Lampfield yet.` : connected
+  const sharing = others.filter(({ asterisk }) => asterisk === 'connected').map(({ name }) => name)
+  const waiting = others.filter(({ asterisk }) => asterisk !== 'connected').map(({ name }) => name)
+
+  const sentences = ['Asterisk is connected.']
+  if (sharing.length > 0) sentences.push(`Hints are shared with ${sharing.join(', ')}.`)
+  if (waiting.length > 0) {
+    sentences.push(
+      `Lampfield runs on ${waiting.join(', ')}, but reports no connected Asterisk there.`,
+    )
+  }
+  if (others.length === 0 && check.agreed) sentences.push('No other server runs Lampfield yet.')
+  return sentences.join(' ')
 }

@@ -14,11 +14,13 @@ import { readOwnMailboxes, withdrawMailboxes } from './apply/mailboxes.ts'
 import { readSharedSwitches, storeSwitches } from './apply/switches.ts'
 import { Transaction } from './apply/transaction.ts'
 import { checkHintSpelling, checkPerServerHints } from './check/hints.ts'
+import { checkOldMechanisms } from './check/old-mechanisms.ts'
 import { checkQueueMembers } from './check/queues.ts'
 import {
   confirmPlan,
   printFailure,
   printNotes,
+  printOldMechanisms,
   printPlan,
   printSuccess,
   printWarnings,
@@ -47,10 +49,13 @@ async function connect({ options, terminal, client }: SetupCall, node: NodeConf)
   let plan = await planSetup(await inspectAsterisk(), node, { boundAddress })
   assertApplicable(plan)
   printPlan(stdout, plan)
+
+  // Scripts compare the standard output of a dry run with "No file needs a change."
+  const adviceOutput = options.dryRun ? terminal.stderr : stdout
+  printOldMechanisms(adviceOutput, await checkOldMechanisms(plan.pbx, node))
   if (options.dryRun) {
     plan.findings.notes.push(...(await notesOnHints(plan, node)))
-    // Scripts compare the standard output of a dry run with "No file needs a change."
-    printNotes(terminal.stderr, plan, await ifServed(readCluster(client)))
+    printNotes(adviceOutput, plan, await ifServed(readCluster(client)))
     return true
   }
 

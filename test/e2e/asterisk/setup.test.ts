@@ -343,13 +343,15 @@ describe.runIf(has('root', 'ip', 'mmdebstrap', 'setfacl', 'nft'))('the setup', (
     expect(await attempt('lampfield asterisk status')).not.toContain('another address')
   })
 
-  test('notes that polled mailboxes can make an MWI lamp flicker, also in a dry run', async () => {
+  test('notes that polled mailboxes flicker only from Asterisk 17 on, also in a dry run', async () => {
     await begin({ 'voicemail.conf': '[general]\npollmailboxes=yes\n' })
 
     const dryRun = await attempt('lampfield asterisk setup --dry-run')
     const realRun = await attempt('lampfield asterisk setup --yes')
 
-    expect(realRun).toMatch(/note: .*flickers.*set pollmailboxes to no/)
+    const isBefore17 = /^Asterisk 1[3-6]\./.test(await server.run('asterisk -V'))
+    expect(realRun).toContain('note: Asterisk polls its mailboxes')
+    expect(/note: .*flickers.*set pollmailboxes to no/.test(realRun)).toBe(!isBefore17)
     expect(dryRun.match(/^note: .*/gm)).toEqual(realRun.match(/^note: .*/gm))
     expect(await server.run('lampfield asterisk setup --dry-run')).toBe('No file needs a change.')
   })

@@ -1,10 +1,12 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { NodeConf } from '../../../src/cli/setup/inspect/node-conf.ts'
 import { ScriptedAsterisk } from '../../support/bridge/scripted-asterisk.ts'
 import { cli, startNode, type CliResult, type StartedNode } from '../../support/cli.ts'
 import { freePort, makeDirectory } from '../../support/machine.ts'
 import { freepbx } from '../../support/pbx/freepbx.ts'
+import { publication } from '../../support/pbx/plain.ts'
 import { until } from '../../support/wait.ts'
 
 const sites = makeDirectory()
@@ -19,16 +21,18 @@ const pickupListing = `  '_**.' =>  1. Macro(user-callerid)
 
 /**
  * Files of an Asterisk and a node, and programs that stand for `asterisk` and `systemctl`. The
- * second one waits until the test has done it.
+ * second one waits until the test has done it. A file in `console` adds to the output of the
+ * console command with its name.
  */
 function makeSite(pjsipConf: string, asteriskPort = 5060, protocol = 'udp') {
   const directory = mkdtempSync(join(sites, 'site-'))
   const at = (name: string): string => join(directory, name)
-  for (const name of ['bin', 'etc', 'data']) mkdirSync(at(name))
+  for (const name of ['bin', 'etc', 'data', 'console']) mkdirSync(at(name))
   const asterisk = `echo "  Configuration directory:     ${at('etc')}"
 echo "Transport:  local                 ${protocol}      0      0  127.0.0.1:${asteriskPort}"
 printf '%s.so  Module  0  Running  core\\n' ${modules}
 [ "$2" != "dialplan show app-pickup" ] || echo "${pickupListing}"
+[ ! -e "${at('console')}/$2" ] || cat "${at('console')}/$2"
 [ ! -e ${at('etc/pjsip_lampfield.conf')} ] || echo " Endpoint:  lampfield"`
   writeFileSync(at('bin/asterisk'), `#!/bin/bash\n${asterisk}\n`, { mode: 0o755 })
   writeFileSync(
@@ -198,5 +202,182 @@ describe('asterisk setup with a scripted console', () => {
       code: 1,
       err: expect.stringContaining('Settings > Asterisk SIP Settings'),
     })
+  })
+})
+
+const transport = '[local]\ntype=transport\n'
+
+/** The warnings of a dry run, which must succeed, on a site with these files. */
+async function dryRunWith(files: Readonly<Record<string, string>>) {
+  const site = makeSite(transport)
+  for (const [name, content] of Object.entries(files)) writeFileSync(site.at(name), content)
+
+  const { code, out, err } = await site.setup(['--dry-run'])
+  expect(code).toBe(0)
+  // The packages compare the standard output with a fixed text.
+  expect(out).not.toContain('warning')
+  return { ...site, warnings: err }
+}
+
+const corosyncConfig = (...events: readonly string[]): string =>
+  ['ping', 'cluster_discovery', ...events]
+    .map((event) => `=== ==> Subscribing to Event Type: ${event}\n`)
+    .join('')
+
+describe('asterisk setup beside res_corosync', () => {
+  test.each(['device_state', 'mwi'])('warns if the module shares %s', async (event) => {
+    const { warnings } = await dryRunWith({ 'console/corosync show config': corosyncConfig(event) })
+    expect(warnings).toMatch(/^warning: .*"noload => res_corosync.so".*"Move each server".*step 1/)
+  })
+
+  test('does not warn if the module runs but shares no states', async () => {
+    const { warnings } = await dryRunWith({
+      'console/module show': 'res_corosync.so  Corosync  0  Running  extended\n',
+      'console/corosync show config': corosyncConfig(),
+    })
+    expect(warnings).toBe('')
+  })
+
+  test('warns before it asks for confirmation, with the menu of FreePBX', async () => {
+    const { at, setup } = makeFreepbxSite({})
+    writeFileSync(at('console/corosync show config'), corosyncConfig('mwi'))
+    expect((await setup([], 'n\n')).out).toMatch(
+      /warning: .*res_corosync.*Admin > Asterisk Modules[^]*Continue\?/,
+    )
+  })
+})
+
+describe('asterisk setup beside XMPP', () => {
+  const running = 'res_xmpp.so  Asterisk XMPP Interface  0  Running  core\n'
+
+  test.each([
+    '[pbx]\ndistribute_events=yes\n',
+    '[pbx]\r\n Distribute_Events => TRUE ; BLF\r\n',
+    '[base](!)\ndistribute_events=yes\n[pbx](base)\n',
+  ])('names the line in %j', async (conf) => {
+    const { at, warnings } = await dryRunWith({
+      'console/module show': running,
+      'etc/xmpp.conf': conf,
+    })
+    expect(warnings).toContain(`"distribute_events = no" at ${at('etc/xmpp.conf')}:2, and restart`)
+  })
+
+  test.each([
+    ['the option is off', running, '[pbx]\ndistribute_events=no\n'],
+    ['the option is a comment', running, '[pbx]\n;distribute_events=yes\n'],
+    [
+      'the module does not run',
+      running.replace('Running', 'Not Running'),
+      '[pbx]\ndistribute_events=yes\n',
+    ],
+  ])('does not warn if %s', async (_, listing, conf) => {
+    const { warnings } = await dryRunWith({ 'console/module show': listing, 'etc/xmpp.conf': conf })
+    expect(warnings).toBe('')
+  })
+})
+
+describe('asterisk setup beside SIP publication', () => {
+  const sends = (name: string, event: string, lines = ''): string =>
+    `[${name}]\ntype=outbound-publish\nevent=${event}\n${lines}\n`
+  const accepts = (name: string, lines: string): string =>
+    `[${name}]\ntype=asterisk-publication\n${lines}\n`
+  const sendsAll = sends('devices', 'asterisk-devicestate') + sends('mailboxes', 'asterisk-mwi')
+  const acceptsDevices = (name: string, filter: string): string =>
+    accepts(name, `mailbox_state=yes\ndevice_state=yes\ndevice_state_filter=${filter}`)
+
+  const dryRun = (sections: string, files = {}) =>
+    dryRunWith({ 'etc/pjsip.conf': transport + sections, ...files })
+  const settingsIn = (warnings: string): string[] => warnings.match(/(?<=^ {2})\w+ = .*/gm) ?? []
+
+  test('names the sections, and suggests no settings if they have no filters', async () => {
+    const { at, warnings } = await dryRun('#include old.conf\n', {
+      'etc/old.conf': publication('192.0.2.2'),
+    })
+
+    expect(warnings).toContain(`[other] at ${at('etc/old.conf')}:21, [other-states] at`)
+    expect(warnings).toMatch(/^warning: .*"Move each server".*step 1\)\.\n$/)
+  })
+
+  test('ignores its own sections, and publications to a presence server', async () => {
+    const { warnings } = await dryRun(sends('kamailio', 'presence'))
+    expect(warnings).toBe('')
+  })
+
+  test('translates each filter into the setting for the same direction', async () => {
+    const { warnings } = await dryRun(
+      sends('devices', 'asterisk-devicestate', '@device_state_filter=^PJSIP/1') +
+        sends('mailboxes', 'asterisk-mwi', '@mailbox_state_filter=^1') +
+        acceptsDevices('pbx2', '^PJSIP/2') +
+        'mailbox_state_filter=^2\n',
+    )
+
+    expect(settingsIn(warnings)).toEqual([
+      'devices_in = ^PJSIP/1',
+      'devices_out = ^PJSIP/2',
+      'mailboxes_in = ^1',
+      'mailboxes_out = ^2',
+    ])
+    expect(warnings).not.toContain('different filters')
+  })
+
+  test('blocks mailboxes if only devices were shared', async () => {
+    const sections = sends('devices', 'asterisk-devicestate') + accepts('pbx2', 'device_state=yes')
+    const { warnings } = await dryRun(sections)
+    expect(settingsIn(warnings)).toEqual(['mailboxes_in = ^$', 'mailboxes_out = ^$'])
+  })
+
+  test('blocks nothing if a database may have more sections', async () => {
+    const { warnings } = await dryRun(acceptsDevices('pbx2', '^PJSIP/'), {
+      'etc/sorcery.conf': `[res_pjsip_outbound_publish]
+outbound-publish=config,pjsip.conf,criteria=type=outbound-publish
+outbound-publish=realtime,ps_outbound_publishes\n`,
+    })
+    expect(settingsIn(warnings)).toEqual(['devices_out = ^PJSIP/'])
+  })
+
+  test.each([
+    ['^PJSIP/2', '^PJSIP/2', ['devices_out = ^PJSIP/2'], false],
+    ['^PJSIP/2', '^PJSIP/3', ['devices_out = ^PJSIP/2|^PJSIP/3'], true],
+    ['^PJSIP/2', '', [], true],
+  ])('merges the filters %j and %j of two peers', async (first, second, settings, differ) => {
+    const { warnings } = await dryRun(
+      sendsAll + acceptsDevices('pbx2', first) + acceptsDevices('pbx3', second),
+    )
+
+    expect(settingsIn(warnings)).toEqual(settings)
+    expect(warnings.includes('Review devices_out:')).toBe(differ)
+  })
+
+  test.each([
+    ['^PJSIP/[[:digit:]]+$ ; phones', 'pjsip/100', 'PJSIP/trunk'],
+    ['^Local/1\\;2', 'Local/1;2', 'Local/1;1'],
+    ['^Custom:door #1', 'Custom:door #1', 'Custom:door #2'],
+    ['^Custom:Büro', 'Custom:Büro', 'Custom:Buro'],
+  ])('prints %s so that the node reads the same filter', async (filter, passes, fails) => {
+    const { at, warnings } = await dryRun(sendsAll + acceptsDevices('pbx2', filter))
+    const config = at('etc/lampfield.conf')
+    writeFileSync(config, `[asterisk]\n${settingsIn(warnings).join('\n')}\n`)
+
+    const { devicesOut } = new NodeConf({ config }, {}).settings
+    expect([devicesOut?.test(passes), devicesOut?.test(fails)]).toEqual([true, false])
+  })
+})
+
+describe('the note on MWI lamps that flicker', () => {
+  test.each([
+    ['13.38.3', false],
+    ['16.28.0~dfsg-0+deb11u4', false],
+    ['certified/16.8-cert14', false],
+    ['17.0.0', true],
+    ['certified-20.7-cert2', true],
+    ['GIT-master-13c1a7b', true],
+  ])('for Asterisk %s is printed: %s', async (version, isPrinted) => {
+    const { warnings } = await dryRunWith({
+      'console/core show settings': `  Version:                     ${version}\n`,
+      'etc/voicemail.conf': '[general]\npollmailboxes=yes\n',
+    })
+
+    expect(warnings).toContain('Asterisk polls its mailboxes')
+    expect(warnings.includes('flickers')).toBe(isPrinted)
   })
 })

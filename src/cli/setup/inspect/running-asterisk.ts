@@ -20,6 +20,8 @@ export interface Identify {
 }
 
 export interface RunningAsterisk {
+  /** Undefined for a build without a release number, such as `GIT-master-f0c1c1a`. */
+  readonly majorVersion: number | undefined
   /** The directory of its configuration. */
   readonly directory: string
   readonly moduleDirectory: string
@@ -58,6 +60,7 @@ export async function inspectAsterisk(firstTimeoutMs?: number): Promise<RunningA
   ])
 
   return {
+    majorVersion: parseMajorVersion(setting('Version') ?? ''),
     directory,
     moduleDirectory: setting('Module directory') ?? '/usr/lib/asterisk/modules',
     logDirectory: setting('Log directory') ?? '/var/log/asterisk',
@@ -82,6 +85,12 @@ export const listedName = (endpoint: string): string =>
 
 /** Whether the full name can be longer than this listed one. */
 export const isTruncated = (listed: string): boolean => listed.length === nameMaxBytes
+
+/** Reads versions such as `16.28.0~dfsg`, `certified/18.9-cert4` and `GIT-20-f0c1c1a`. */
+function parseMajorVersion(version: string): number | undefined {
+  const [, major] = /^(?:certified[/-]|GIT-)?(\d+)[.-]/.exec(version) ?? []
+  return major === undefined ? undefined : Number(major)
+}
 
 async function readTable(command: string, row: RegExp): Promise<string[][]> {
   const output = await runConsole(command)

@@ -25,7 +25,10 @@ export function planVoicemail(
         `mailbox_storage to shared in ${node.file}, and restart the node.`,
     )
   }
-  if (pbx.pollsMailboxes && storage === 'separate') {
+
+  const { majorVersion } = pbx.running
+  const mayFlicker = majorVersion === undefined || majorVersion >= 17
+  if (pbx.pollsMailboxes && storage === 'separate' && mayFlicker) {
     const where = pbx.isFreepbx ? 'Settings > Voicemail Admin' : pbx.pathOf('voicemail.conf')
     findings.notes.push(
       'From Asterisk 17 on, the MWI lamp of a mailbox that exists on two servers flickers at each ' +

@@ -1,14 +1,14 @@
 /** With which servers the restarted node shares its states, or why with none. */
 import type { ControlClient } from '../../../control/client/client.ts'
-import type { Check } from '../../../control/schemas.ts'
+import type { Check, Member } from '../../../control/schemas.ts'
 import { pollUntil } from '../../wait.ts'
 
 /** A node finds the others within this time, or knows why it cannot reach them. */
 const discoveryTimeoutMs = 15_000
 
 export interface ClusterReport {
-  /** The names of the other live servers. */
-  readonly others: readonly string[]
+  /** The other live servers. */
+  readonly others: readonly Member[]
   readonly check: Check
   readonly isBehindFirewall: boolean
   readonly hasKey: boolean
@@ -26,8 +26,7 @@ export async function verifyCluster(client: ControlClient): Promise<ClusterRepor
 }
 
 export async function readCluster(client: ControlClient): Promise<ClusterReport> {
-  const members = await client.members()
-  const others = members.filter(({ status }) => status === 'alive').map(({ name }) => name)
+  const others = (await client.members()).filter(({ status }) => status === 'alive')
   const check = await client.check()
 
   // An alarm can begin during the check, so the members are read again.
