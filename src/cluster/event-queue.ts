@@ -48,6 +48,11 @@ export class EventQueue<Event> implements EventSink<Event> {
     private readonly handlers: QueueHandlers<Event>,
   ) {}
 
+  /** Whether all events are handled, and no work is waiting or paused. */
+  get isEmpty(): boolean {
+    return this.#events.length === 0 && this.#ready.length === 0 && this.#paused.size === 0
+  }
+
   emit(event: Event): void {
     if (this.#state === 'stopped') return
     this.#events.push(event)

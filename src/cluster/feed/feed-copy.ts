@@ -47,6 +47,7 @@ interface Segments {
 
 export class FeedCopy extends Feed {
   entryCount = 0
+  /** Invariant: an ignored copy has no head and no updates, and is not active. */
   isIgnored = false
   /** From the newest head that was evidence of its author's life. */
   announced: Announcement = { heartbeat: 0, length: 0, hash: emptyHash }
@@ -55,6 +56,11 @@ export class FeedCopy extends Feed {
    * snapshot must continue after it.
    */
   passedOnHeartbeat = 0
+  /**
+   * Invariant: a sound copy has exactly the updates that `head` covers, and none without a head.
+   *
+   * Invariant: it is `receiving` only during a call of `receive`.
+   */
   #state: State = sound
 
   override get length(): number {
@@ -124,6 +130,19 @@ export class FeedCopy extends Feed {
         ? sound
         : { kind: 'corrupt', leastHeartbeat: this.announced.heartbeat }
     }
+  }
+
+  /** Do not call it while a call of `receive` is paused. */
+  override *invariantViolations(): Generator<string> {
+    yield* super.invariantViolations()
+
+    const { head, current } = this
+    if (this.isReceiving) yield 'the copy is still receiving a message'
+    if (this.isIgnored && (head !== undefined || this.isActive)) yield 'an ignored copy is in use'
+    if (this.#state.kind !== 'sound') return
+
+    if (head === undefined && current.length > 0) yield 'the copy has updates, and no head'
+    if (head !== undefined && !this.matches(head)) yield 'the head does not match the segments'
   }
 
   /**

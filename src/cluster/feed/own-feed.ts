@@ -26,12 +26,26 @@ const absent: Presence = { nextMs: 0, connections: 0, suspects: [], goodbye: und
 export class OwnFeed extends Feed {
   readonly isComplete = true
   readonly isIgnored = false
+  /** Invariant: it is the sum of `#entryCounts`. Other nodes apply their limit of entries to it. */
   entryCount = 0
-  /** The heartbeat after which it continued when its machine was restored from a snapshot. */
+  /**
+   * The heartbeat after which it continued when its machine was restored from a snapshot.
+   *
+   * Invariant: the heartbeat of `head` is not lower, or other nodes would skip the next message.
+   */
   continuedAfter = 0
+  /**
+   * Invariant: for each channel, it is the number of keys that have a value, committed or not.
+   * Tombstones and the description are not counted.
+   */
   readonly #entryCounts = new Map<string, number>()
   readonly #outbox = new Outbox()
-  /** The keys that still have to be copied from the old segment. */
+  /**
+   * The keys that still have to be copied from the old segment.
+   *
+   * Invariant: it is defined exactly while `old` is. Without it a compaction would never end, and
+   * after a compaction it would keep the old segment in memory.
+   */
   #uncopied: Iterator<Key> | undefined
 
   constructor(readonly identity: Identity) {
@@ -145,6 +159,34 @@ export class OwnFeed extends Feed {
     this.current = new Segment(length + 1)
     for (let first = 0; first < entries.length; first += copiesPerCommit.busy) {
       this.current.write(entries.slice(first, first + copiesPerCommit.busy))
+    }
+  }
+
+  override *invariantViolations(): Generator<string> {
+    yield* super.invariantViolations()
+
+    const { head } = this
+    const hasContinued = this.continuedAfter > 0 && (head?.length ?? 0) < this.current.start
+    if (head !== undefined && !hasContinued && !this.matches(head))
+      yield 'the head does not match the segments'
+    if (head !== undefined && head.heartbeat < this.continuedAfter) {
+      yield `the heartbeat is ${head.heartbeat}, and others have seen ${this.continuedAfter}`
+    }
+    if ((this.old === undefined) !== (this.#uncopied === undefined)) {
+      yield 'only one of the old segment and the iterator of its keys exists'
+    }
+
+    const entries = [...this.keys()]
+      .filter((key) => key !== undefined)
+      .filter(
+        ({ channel, key }) => channel !== descriptionKey.channel && this.hasValue(channel, key),
+      )
+    if (this.entryCount !== entries.length) {
+      yield `the entry count is ${this.entryCount} for ${entries.length} entries`
+    }
+    for (const [channel, count] of this.#entryCounts) {
+      const actual = entries.filter((entry) => entry.channel === channel).length
+      if (count !== actual) yield `the entry count of ${channel} is ${count} for ${actual} entries`
     }
   }
 

@@ -82,6 +82,11 @@ export class Engine {
     return this.#leaving.signal
   }
 
+  /** Whether no event waits and no long work is paused. */
+  get isIdle(): boolean {
+    return this.#events.isEmpty
+  }
+
   // Start and stop
 
   /**

@@ -47,6 +47,10 @@ export class Buckets {
     for (const { versions } of this.#buckets.values()) yield* versions
   }
 
+  *ranges(): Generator<Range> {
+    for (const { ranges } of this.#buckets.values()) yield* ranges
+  }
+
   bucketSums(group: number): number[] {
     const sumOf = (index: number): number => this.#buckets.get(group * fanOut + index)?.sum ?? 0
     return Array.from({ length: fanOut }, (_, index) => sumOf(index))

@@ -17,6 +17,7 @@
  * The merge needs no definition of the channel, so every node can relay it. Different values with
  * the same time are all kept for the reader.
  */
+import { isDeepStrictEqual } from 'node:util'
 import { Buckets } from './buckets.ts'
 import { gapsOf, RetiredDots, type Growth, type Range } from './retired.ts'
 import { compareVersions, noWriter, type Dot, type Version } from './version.ts'
@@ -25,12 +26,32 @@ import { compareVersions, noWriter, type Dot, type Version } from './version.ts'
 export const deleter = '-'
 
 export class Registers {
-  /** Callers only read them. */
+  /**
+   * The Merkle tree, which also stores the versions. Callers only read it.
+   *
+   * Invariant: the versions of a key tie with each other: they are different values with one time.
+   *
+   * Invariant: no version is retired, except while a call of `retire` is paused.
+   */
   readonly buckets: Buckets = new Buckets()
+  /**
+   * The causal context.
+   *
+   * Invariant: `buckets` contains exactly these ranges, so that a sync finds and sends them.
+   */
   readonly #retired = new RetiredDots()
-  /** The key of each value, by its writer and serial number. */
+  /**
+   * The key of each value, by its writer and serial number.
+   *
+   * Invariant: it lists exactly the values in `buckets`, and no writer without one. A missing dot
+   * would survive its retirement, and a surplus one would leak memory.
+   */
   readonly #keysByDot = new Map<string, Map<number, string>>()
-  /** The time of each deletion, by its key. */
+  /**
+   * The time of each deletion, by its key.
+   *
+   * Invariant: it lists exactly the tombstones in `buckets`.
+   */
   readonly #deletions = new Map<string, number>()
   #growths: Growth[] = []
 
@@ -109,6 +130,35 @@ export class Registers {
     const growths = this.#growths
     if (growths.length > 0) this.#growths = []
     return growths
+  }
+
+  /** Describes each invariant of the fields that does not hold. Only tests call it. */
+  *invariantViolations(): Generator<string> {
+    yield* this.#retired.invariantViolations()
+
+    const ranges = this.#retired.all()
+    const rangesInTree = new Set(this.buckets.ranges())
+    if (ranges.length !== rangesInTree.size || !ranges.every((range) => rangesInTree.has(range))) {
+      yield 'the Merkle tree and the causal context have different ranges'
+    }
+
+    const deletions = new Map<string, number>()
+    const keysByDot = new Map<string, Map<number, string>>()
+    for (const [key, versions] of this.buckets.entries()) {
+      for (const version of versions) {
+        const { kind, writer, serial, time } = version
+        const ties = (other: Version): boolean => compareVersions(version, other) === 'tie'
+        if (!versions.every((other) => other === version || ties(other))) {
+          yield `${key} has versions that do not tie`
+        }
+        if (this.#isRetired(version)) yield `${key} has the retired version ${writer}:${serial}`
+
+        if (kind === 'deletion') deletions.set(key, time)
+        else keysByDot.set(writer, (keysByDot.get(writer) ?? new Map()).set(serial, key))
+      }
+    }
+    if (!isDeepStrictEqual(this.#deletions, deletions)) yield 'the index of tombstones is wrong'
+    if (!isDeepStrictEqual(this.#keysByDot, keysByDot)) yield 'the index of dots is wrong'
   }
 
   #defeat(loser: Version, winner: Version): void {

@@ -19,7 +19,12 @@ export interface Growth {
 }
 
 export class RetiredDots {
-  /** The ranges of each writer: sorted, with gaps between them. */
+  /**
+   * The ranges of each writer.
+   *
+   * Invariant: no range is empty, and they are sorted, with at least one serial number between two
+   * of them. So a set of dots has exactly one representation, and equal sets have equal checksums.
+   */
   readonly #ranges = new Map<string, Range[]>()
 
   has(writer: string, serial: number): boolean {
@@ -50,6 +55,22 @@ export class RetiredDots {
     ranges.splice(start, absorbed.length, joined)
     this.#ranges.set(writer, ranges)
     return { joined, absorbed }
+  }
+
+  all(): Range[] {
+    return [...this.#ranges.values()].flat()
+  }
+
+  /** Describes each invariant of the fields that does not hold. Only tests call it. */
+  *invariantViolations(): Generator<string> {
+    for (const [writer, ranges] of this.#ranges) {
+      let previousLast = Number.NEGATIVE_INFINITY
+      for (const { first, last } of ranges) {
+        if (first > last) yield `the range ${first} to ${last} of ${writer} is empty`
+        if (first <= previousLast + 1) yield `the ranges of ${writer} have no gap before ${first}`
+        previousLast = last
+      }
+    }
   }
 }
 

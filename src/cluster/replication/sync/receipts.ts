@@ -12,9 +12,19 @@ export interface Mark {
 }
 
 export class Receipts {
+  /**
+   * How many writes each member has confirmed.
+   *
+   * Invariant: no count exceeds `#confirmedMax`, or a stop would warn of writes that have arrived.
+   */
   readonly #confirmedCounts = new WeakMap<Member, number>()
+  /** The number of lasting writes since this node started. */
   #writeCount = 0
-  /** The most writes that any member has confirmed. That member can be gone by now. */
+  /**
+   * The most writes that any member has confirmed. That member can be gone by now.
+   *
+   * Invariant: it does not exceed `#writeCount`, or the next write would count as confirmed.
+   */
   #confirmedMax = 0
 
   constructor(private readonly own: OwnFeed) {}
@@ -44,5 +54,17 @@ export class Receipts {
     const count = Math.max(this.#confirmedCounts.get(member) ?? 0, mark.writeCount)
     this.#confirmedCounts.set(member, count)
     this.#confirmedMax = Math.max(this.#confirmedMax, count)
+  }
+
+  /** Describes each invariant of the fields that does not hold. Only tests call it. */
+  *invariantViolations(members: readonly Member[]): Generator<string> {
+    const max = this.#confirmedMax
+    if (max > this.#writeCount) yield `${max} of ${this.#writeCount} writes are confirmed`
+
+    for (const member of members) {
+      const count = this.#confirmedCounts.get(member) ?? 0
+      if (count > max)
+        yield `${member.peer} has confirmed ${count} writes, and the maximum is ${max}`
+    }
   }
 }
