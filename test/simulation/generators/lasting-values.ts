@@ -6,6 +6,7 @@
 import { createNode, defineChannel } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { cutOffSync } from '../../support/sync-faults.ts'
+import { checkInternalState } from '../oracle/internal-state.ts'
 import { ids, LastingOracle, settleMs, type Host, type Write } from '../oracle/lasting.ts'
 import { partsOf } from '../oracle/server.ts'
 import { libraryOf, type Release } from '../../support/releases.ts'
@@ -84,6 +85,7 @@ class History {
       await this.#pick(lots)(this.#pick(this.#hosts))
       await cluster.pass(this.#pick([1, 50, 1500 * random(), 3000 * random()]))
       this.#oracle.checkStep()
+      checkInternalState(cluster)
     }
 
     for (const host of this.#hosts) {

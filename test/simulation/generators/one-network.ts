@@ -2,6 +2,7 @@
 import { deviceStates } from '../../../src/model/device-state.ts'
 import { entityIdOf, VirtualCluster } from '../../../src/testing/virtual-cluster.ts'
 import { forge, garble } from '../../support/hostile-member.ts'
+import { checkInternalState } from '../oracle/internal-state.ts'
 import { Oracle } from '../oracle/oracle.ts'
 import { callPrefix, entriesMax, partsOf, Server } from '../oracle/server.ts'
 import { foundMs, lastingMs, World } from '../oracle/world.ts'
@@ -251,6 +252,7 @@ class History {
     await this.#cluster.clock.advance(ms, () => this.#oracle.check())
     // In a small cluster no task may have run.
     this.#oracle.check()
+    checkInternalState(this.#cluster)
   }
 
   #set(server: Server, id: string, value: unknown): void {

@@ -2,9 +2,14 @@
 import { AssertionError } from 'node:assert'
 import type { Log } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
+import { checkInternalState } from '../oracle/internal-state.ts'
+
+/** A check of the internal state reads all entries of all nodes, so it cannot follow each step. */
+const internalCheckIntervalMs = 5000
 
 export class RandomHistory extends VirtualCluster {
   readonly #isVerbose: boolean
+  #checkedAt = 0
 
   constructor(seed: number, { isVerbose = false } = {}) {
     super({ seed })
@@ -13,6 +18,14 @@ export class RandomHistory extends VirtualCluster {
 
   get now(): number {
     return this.clock.now()
+  }
+
+  override async pass(ms: number): Promise<void> {
+    await super.pass(ms)
+    if (this.now < this.#checkedAt + internalCheckIntervalMs) return
+
+    this.#checkedAt = this.now
+    checkInternalState(this)
   }
 
   pick<Item>(items: readonly Item[]): Item {

@@ -178,6 +178,48 @@ export const faults: Record<Kind, readonly Fault[]> = {
       replace: 'true',
       seed: 2,
     },
+    {
+      name: 'the own feed keeps the iterator of a compacted segment',
+      invariant: 22,
+      find: 'this.#uncopied = undefined',
+      replace: '',
+    },
+    {
+      name: 'a copy keeps the old segment after a compaction',
+      invariant: 22,
+      find: 'if (!isCompacting(head)) this.old = undefined',
+      replace: '',
+    },
+    {
+      name: 'a key that is gone keeps its cell',
+      invariant: 22,
+      find: 'this.#cells.delete(key)',
+      replace: 'this.#cells.set(key, cell)',
+    },
+    {
+      name: 'the summary of the members outlives a change of a description',
+      invariant: 22,
+      find: 'member.description = description this.#summary = undefined',
+      replace: 'member.description = description',
+    },
+    {
+      name: 'a late acknowledgement lowers the number of confirmed writes',
+      invariant: 22,
+      find: 'Math.max(this.#confirmedMax, count)',
+      replace: 'count',
+    },
+    {
+      name: 'the index of dots keeps a writer that has no value left',
+      invariant: 22,
+      find: 'if (keys?.size === 0) this.#keysByDot.delete(writer)',
+      replace: '',
+    },
+    {
+      name: 'adjacent ranges of retired dots are not joined',
+      invariant: 22,
+      find: '<= last + 1) end += 1',
+      replace: '<= last) end += 1',
+    },
   ],
   bridge: [
     {
