@@ -35,8 +35,8 @@ export function mailboxRoutes(app: App, { node }: Sources): void {
   app.put(
     '/mailboxes/*',
     does('setMailbox', 'Sets what this server reports for a mailbox', counts),
-    async ({ params, query }, reply) => {
-      await node.set('mwi', parseMailbox(params['*']), query)
+    async ({ params, query: { oldMessages, newMessages } }, reply) => {
+      await node.set('mwi', parseMailbox(params['*']), { oldMessages, newMessages })
       return reply.code(204).send(null)
     },
   )

@@ -120,3 +120,43 @@ describe('the value in a request', () => {
     },
   )
 })
+
+describe('an unknown field', () => {
+  const extra = { name: '100@default', api_key: 'user:secret' }
+  const counts = { oldMessages: 1, newMessages: 2 }
+  const values = [{ key: 'a/b', value: 'x', ...extra }]
+
+  describe.for(['query', 'body'])('in the %s is ignored', (place) => {
+    const write = (route: string, fields: object) =>
+      place === 'query'
+        ? send(`${route}?${new URLSearchParams(extra).toString()}`, JSON.stringify(fields))
+        : send(route, JSON.stringify({ ...fields, ...extra }))
+
+    test.for([
+      ['PUT /api/v1/mailboxes/100@default', counts, 'mwi', '100@default', counts],
+      [
+        'PUT /api/v1/deviceStates/Custom:x',
+        { deviceState: 'BUSY' },
+        'device_state',
+        'Custom:x',
+        'BUSY',
+      ],
+      ['PUT /api/v1/db/a/b', { value: 'x' }, 'shared_db', 'a/b', 'x'],
+      ['POST /db/a/b', { value: 'x' }, 'shared_db', 'a/b', 'x'],
+      ['POST /api/v1/db', { values }, 'shared_db', 'a/b', 'x'],
+      ['PUT /api/v1/db', { family: 'a', values }, 'shared_db', 'a/b', 'x'],
+    ] as const)('by %s', async ([route, fields, channel, key, value]) => {
+      await served.node.unset(channel, key)
+      expect((await write(route, fields)).status).toBeLessThan(300)
+      expect(served.node.get(channel, key)).toEqual(value)
+    })
+
+    test.for([
+      ['PUT /api/v1/logLevel', { level: 'info' }],
+      ['POST /api/v1/roundTrips', { changes: 1 }],
+      ['DELETE /api/v1/db', { family: 'a' }],
+    ] as const)('by %s', async ([route, fields]) => {
+      expect((await write(route, fields)).status).toBeLessThan(300)
+    })
+  })
+})
