@@ -1,7 +1,8 @@
 /** `lampfield status`: the cluster on one screen, as one node sees it. */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { Member } from '../../control/schemas.ts'
-import { sentencesOf, type Condition } from '../../model/condition.ts'
+import { sentencesOf, type Condition, type Severity } from '../../model/condition.ts'
+import { problemLine, severityOf } from '../severity.ts'
 import { counted, durationText, paint, type Output } from '../terminal.ts'
 import { query, type Call, type Command } from '../command.ts'
 import { conditionsOf07 } from './compat-0.7.ts'
@@ -24,6 +25,7 @@ interface Status {
   readonly mailboxes: number
   readonly values: number
   readonly page: string | null
+  /** All that needs attention, including pending conditions and maintenance. */
   readonly alarms: readonly string[]
   readonly notes: readonly string[]
   /** The alarms and notes as data. */
@@ -105,9 +107,19 @@ function statusText(status: Status, output: Output): string {
     ...Object.entries(fields).map(([label, text]) => `${`${label}:`.padEnd(13)}${text}`),
     '',
     ...status.notes.map((note) => `note: ${note}`),
-    ...status.alarms.map((alarm) => paint(output, `alarm: ${alarm}`, 'red')),
-    status.healthy ? paint(output, 'no alarms', 'green') : counted(status.alarms.length, 'alarm'),
+    ...status.alarms.map((alarm) => problemLine(output, alarm, status.conditions)),
+    status.healthy ? paint(output, 'no alarms', 'green') : summaryText(status),
   ].join('\n')
+}
+
+function summaryText({ alarms, conditions }: Status): string {
+  const countOf = (severity: Severity): number =>
+    alarms.filter((message) => severityOf(message, conditions) === severity).length
+
+  const parts = [countOf('alarm') === 0 ? 'no alarms' : counted(countOf('alarm'), 'alarm')]
+  if (countOf('pending') > 0) parts.push(`${countOf('pending')} pending`)
+  if (countOf('maintenance') > 0) parts.push(counted(countOf('maintenance'), 'maintenance task'))
+  return parts.join(', ')
 }
 
 function serversText({ servers: { alive, ...missing } }: Status): string {

@@ -1,6 +1,7 @@
 /** Whether the servers agree, as `lampfield check` finds it: a button in the header, and details. */
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
+import { sentencesOf, type Condition } from '../../model/condition.ts'
 import type { Check } from '../schemas.ts'
 import { useAnswer, type Result } from './api.ts'
 import { CheckResult } from './dialogs/check.tsx'
@@ -63,10 +64,13 @@ function summaryOf(
   if (connection !== 'live') return { text: `${counted(here, 'server')} at ${clockTime(heardAt)}` }
   if (here < 2) return { tone: 'warn', text: hasDead ? 'All others unreachable' : 'Single server' }
   if (error !== undefined) return { tone: 'warn', text: 'Comparison failed' }
-  return answer === undefined ? { text: 'Comparing servers…' } : verdictOf(answer)
+  return answer === undefined ? { text: 'Comparing servers…' } : verdictOf(answer, node?.conditions)
 }
 
-function verdictOf({ agreed, members, alarms }: Check): Summary {
+function verdictOf(
+  { agreed, members, alarms }: Check,
+  conditions: readonly Condition[] = [],
+): Summary {
   const total = members.length + 1
   const agreeing = members.filter(({ verdict }) => verdict === 'agrees').length + 1
 
@@ -76,6 +80,10 @@ function verdictOf({ agreed, members, alarms }: Check): Summary {
   if (members.some(({ verdict }) => verdict === 'differs')) {
     return { tone: 'bad', text: 'Servers differ' }
   }
-  if (alarms.length > 0) return { tone: 'bad', text: counted(alarms.length, 'alarm') }
+
+  const pending = sentencesOf(conditions.filter(({ severity }) => severity === 'pending'))
+  const raised = alarms.filter((message) => !pending.includes(message))
+  if (raised.length > 0) return { tone: 'bad', text: counted(raised.length, 'alarm') }
+  if (alarms.length > 0) return { tone: 'warn', text: `${alarms.length} pending` }
   return { tone: 'warn', text: `${agreeing} of ${total} servers agree` }
 }

@@ -9,7 +9,9 @@ export function Banners({ live }: { readonly live: Live }): JSX.Element {
   const conditions = node?.conditions ?? []
   const dead = conditions.filter(({ kind }) => kind === 'server-dead')
   const notes = conditions.filter(({ severity }) => severity === 'note')
-  const alarms = conditions.filter((each) => !dead.includes(each) && !notes.includes(each))
+  const others = conditions.filter((each) => !dead.includes(each) && !notes.includes(each))
+  const pending = others.filter(({ severity }) => severity === 'pending')
+  const alarms = others.filter((each) => !pending.includes(each))
 
   return (
     <section id="notices" aria-label="Notices">
@@ -38,6 +40,11 @@ export function Banners({ live }: { readonly live: Live }): JSX.Element {
       {sentencesOf(alarms).map((alarm) => (
         <p role="alert" class="banner" data-tone="bad" key={alarm}>
           <b>Alarm</b> {alarm}
+        </p>
+      ))}
+      {sentencesOf(pending).map((message) => (
+        <p class="banner" data-tone="warn" key={message}>
+          <b>Pending</b> {message}
         </p>
       ))}
       {sentencesOf(notes).map((note) => (

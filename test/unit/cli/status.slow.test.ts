@@ -69,7 +69,12 @@ describe('status', () => {
 
     await pbx1.stop()
     await start('pbx1')
-    expect(await status(here)).toMatchObject(dead)
+    // The condition is pending until the node has joined.
+    expect(await status(here)).toMatchObject({
+      code: 1,
+      out: expect.stringMatching(/1 dead \(pbx2\)[^]*(pending|alarm): pbx2 .*forget pbx2"/),
+    })
+    await expect.poll(() => status(here)).toMatchObject(dead)
 
     await cli(['forget', 'pbx2', '--data-dir', here])
     await expect.poll(() => status(here)).toMatchObject({ code: 0 })

@@ -30,7 +30,9 @@ export function CheckResult({
           </li>
         ))}
       </ul>
-      {answer?.members.length === 0 && <p class="rule">There is no other server.</p>}
+      {answer?.members.length === 0 && (
+        <p class="rule">There is no other server to compare with.</p>
+      )}
       {answer?.notes.map((note) => (
         <p key={note}>
           <small>{note}</small>
