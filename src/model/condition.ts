@@ -57,7 +57,7 @@ const libraryKinds = {
   ),
   'not-kept': alarm(
     'The data directory cannot be written, or has lost records.',
-    'Free some disk space, or check the disk.',
+    'If the disk is full, free some space. If records were lost, check the disk, republish the states that programs had set on this server, and restart the node. Other servers restore shared values and mailboxes.',
   ),
   'entry-limit': alarm(
     'The cluster has too many entries, so new keys are refused or a server is ignored.',
@@ -114,6 +114,10 @@ export const conditionKinds = {
   'server-left': note(
     'All other servers were stopped on purpose.',
     'A server joins again when its node starts.',
+  ),
+  'restart-pending': note(
+    'A reload has found changed settings that take effect only at a restart.',
+    'Run "systemctl restart lampfield".',
   ),
   setup: {
     severity: 'maintenance',

@@ -1,6 +1,7 @@
 /** Combines flags, environment variables and the file into the settings of the program. */
 import { existsSync } from 'node:fs'
 import { isIP, isIPv6 } from 'node:net'
+import { isDeepStrictEqual } from 'node:util'
 import { readTextFile, unquoted, type TextFile } from '../../control/text-file.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { readConf, type ConfEntry, type Finding } from './conf-file.ts'
@@ -96,6 +97,31 @@ export function readConfiguration(flags: Flags, env: NodeJS.ProcessEnv): Configu
     ...unknown.map((source) => ({ source, sentence: 'this is not a setting, and has no effect' })),
   )
   return { settings, views, faults, warnings }
+}
+
+/**
+ * Returns the settings that are in effect after a reload: the new values of the reloadable
+ * settings, and the current values of all others.
+ */
+export function settingsAfterReload(current: Settings, next: Settings): Settings {
+  const values: Record<string, Record<string, unknown>> = {}
+  for (const row of rows) {
+    const value = valueOf(row.isReloadable ? next : current, row)
+    values[row.section] = { ...values[row.section], [row.name]: value }
+  }
+  return values as unknown as Settings
+}
+
+/**
+ * Returns the settings that differ. It compares parsed values, because the text of a setting does
+ * not show a new password or the new content of a key file.
+ */
+export function changedRows(before: Settings, after: Settings): Row[] {
+  return rows.filter((row) => !isDeepStrictEqual(valueOf(before, row), valueOf(after, row)))
+}
+
+function valueOf(settings: Settings, { section, name }: Row): unknown {
+  return (settings as Record<string, Record<string, unknown>>)[section]?.[name]
 }
 
 /** This many findings fit on a terminal. */

@@ -12,8 +12,10 @@ import type { ControlServer } from '../../control/server.ts'
 import type { Symptom } from '../../model/condition.ts'
 import { messageOf } from '../../model/error.ts'
 import {
+  changedRows,
   faultsError,
   rows,
+  settingsAfterReload,
   type Configuration,
   type SettingView,
 } from '../configuration/configuration.ts'
@@ -61,9 +63,11 @@ export class Service {
   readonly #restart: Restart
   readonly #parts: readonly Part[]
   #control: ControlServer | undefined
+  /** The settings in effect. A reload replaces only those that need no restart. */
   #settings: Settings
   #views: readonly SettingView[]
   #reloadFaults: readonly Symptom[] = []
+  #pendingRestart: readonly Symptom[] = []
 
   constructor(
     configuration: Configuration,
@@ -83,7 +87,11 @@ export class Service {
     this.#hookRunner = new HookRunner(log, dataDir)
     this.#changeHook = new ChangeHook(node, this.#hookRunner, dataDir, log)
     this.#restart = new Restart(dataDir, log)
-    node.monitorPlugins.rules.add(() => [...remoteProblems(node), ...this.#reloadFaults])
+    node.monitorPlugins.rules.add(() => [
+      ...remoteProblems(node),
+      ...this.#reloadFaults,
+      ...this.#pendingRestart,
+    ])
 
     this.#parts = [this.#hookPart(), this.#nodePart(), this.#bridgePart(), this.#httpPart()]
   }
@@ -112,9 +120,9 @@ export class Service {
       return this.#log.error(`the configuration was not reloaded: ${messageOf(error)}`)
     }
 
-    const changed = rows.filter((_, at) => views[at]?.value !== this.#views[at]?.value)
+    const changed = changedRows(this.#settings, settings)
     this.#reloadFaults = []
-    this.#settings = settings
+    this.#settings = settingsAfterReload(this.#settings, settings)
     this.#views = rows.map(({ isReloadable }, at) => (isReloadable ? views : this.#views)[at]!)
     this.logger.level = settings.general.logLevel
 
@@ -122,6 +130,9 @@ export class Service {
     const waiting = changed.filter(({ isReloadable }) => !isReloadable)
     this.#log.info(`the configuration was reloaded. Changed: ${namesOf(changed) || 'nothing'}`)
     if (waiting.length > 0) this.#log.warn(`the node must be restarted for ${namesOf(waiting)}`)
+
+    const message = `A restart is pending, because a reload cannot apply ${namesOf(waiting)}.`
+    this.#pendingRestart = waiting.length > 0 ? [{ kind: 'restart-pending', message }] : []
   }
 
   #hookPart(): Part {

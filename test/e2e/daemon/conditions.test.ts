@@ -204,6 +204,12 @@ const causes: Partial<Record<ConditionKind, Cause>> = {
     return () => daemon.reload()
   },
 
+  async 'restart-pending'(daemon) {
+    await daemon.start()
+    daemon.reload('heartbeat_ms = 500')
+    return () => daemon.reload()
+  },
+
   async http(daemon) {
     await daemon.start(`http = ${(await occupyPort(daemon.t)).address}`)
     return () => daemon.reload('http = 127.0.0.1:0')
@@ -301,11 +307,11 @@ describe('invariant 21: all surfaces of a daemon', () => {
     const { server } = condition
     // Each retry of LevelDB fails at another file, and the log and the hook have the first message.
     const sentence = sentenceOf(condition).replace(/\(IO error.*/, '')
-    const [code, label] = severity === 'note' ? [0, 'note'] : [1, 'alarm']
+    const code = severity === 'note' ? 0 : 1
 
     // A dead server has a line of its own in a check, and a banner of its own.
     const isDead = kind === 'server-dead'
-    const line = `${label}: ${sentence}`
+    const line = `${severity}: ${sentence}`
     expect(await daemon.ask('status')).toMatchObject({ code, out: expect.stringContaining(line) })
     expect(await daemon.ask('check')).toMatchObject({
       code,
