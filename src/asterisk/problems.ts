@@ -1,25 +1,62 @@
 /** The rules for the conditions of Asterisk, here and on other servers. The node reports them. */
 import type { Node } from '../cluster/node.ts'
 import type { MemberView } from '../cluster/views.ts'
-import type { Condition, Symptom } from '../model/condition.ts'
-
-export type ProblemKind =
-  | 'no-response'
-  | 'no-reports'
-  | 'asterisk-devicestate-refused'
-  | 'asterisk-mwi-refused'
-  | 'entity-conflict'
-  | 'journal'
-  | 'no-dialplan'
-  | 'astdb-mismatch'
-  | 'insecure-feature'
-
-export type Problem = Pick<Condition, 'message' | 'remedy'> & Pick<Symptom, 'severity'>
+import type { Symptom } from '../model/condition.ts'
 
 /** The remedies for problems whose cause the node cannot see. */
 export const setupAdvice = 'To check its configuration, run "lampfield asterisk setup".'
-export const startAdvice =
-  'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
+const startAdvice = 'Start Asterisk. If it is running, run "lampfield asterisk status" as root.'
+
+/**
+ * The problems behind the alarm `asterisk`. The manual lists them from this table. The remedy is
+ * used unless the code that raises a problem knows a more specific one.
+ */
+export const problemKinds = {
+  'no-response': {
+    meaning: 'Asterisk does not answer.',
+    remedy: startAdvice,
+  },
+  'no-reports': {
+    meaning: 'Asterisk accepts states, but reports none.',
+    remedy: setupAdvice,
+  },
+  'asterisk-devicestate-refused': {
+    meaning: 'Asterisk refuses the device states of this node. The message has the SIP status.',
+    remedy:
+      'Run "lampfield asterisk setup". For 401, compare username and password in lampfield.conf with the auth section of Asterisk. For 489, load res_pjsip_publish_asterisk.so.',
+  },
+  'asterisk-mwi-refused': {
+    meaning: 'Asterisk refuses the message counts of this node.',
+    remedy: 'Proceed as for refused device states.',
+  },
+  'entity-conflict': {
+    meaning: 'Asterisk and this node have different entity IDs, so they exchange no states.',
+    remedy:
+      'Remove entity_id from lampfield.conf, or set the same ID as entityid in asterisk.conf and restart Asterisk.',
+  },
+  journal: {
+    meaning: 'The node cannot record what it sent to Asterisk, so lamps may stay on after a crash.',
+    remedy: 'Check the disk of its data directory.',
+  },
+  'no-dialplan': {
+    meaning: 'The dialplan for the setting follow does not answer.',
+    remedy: 'Run "lampfield asterisk setup".',
+  },
+  'astdb-mismatch': {
+    meaning:
+      'A do-not-disturb or forwarding key in AstDB differs from its lamp or from the cluster.',
+    remedy:
+      'For a wrong lamp, run the command in the message. If the value has characters other than digits, letters, +, * and #, change it. If Asterisk does not write the key, see its log.',
+  },
+  'insecure-feature': {
+    meaning:
+      'Call forwarding is not replicated, because a cluster key or a SIP password is missing.',
+    remedy: 'If there is no key, run "lampfield invite". Then run "lampfield asterisk setup".',
+  },
+} as const
+
+export type ProblemKind = keyof typeof problemKinds
+export type Problem = Pick<Symptom, 'message' | 'remedy' | 'severity'>
 
 /** A message as the setup prints it, which has just talked to Asterisk. */
 export const withoutAdvice = (sentence: string): string =>
@@ -37,7 +74,8 @@ export class Problems {
     for (const [subject, problem] of this.#current) {
       if (byMessage.has(problem.message)) continue
       if (subject === 'no-response' && hasActivePartner(this.node)) continue
-      byMessage.set(problem.message, { kind: 'asterisk', subject, ...problem })
+      const { remedy } = problemKinds[subject]
+      byMessage.set(problem.message, { kind: 'asterisk', subject, remedy, ...problem })
     }
     return [...byMessage.values()]
   }

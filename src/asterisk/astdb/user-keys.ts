@@ -283,7 +283,6 @@ export class UserKeys {
     this.options.problems.raise('no-dialplan', {
       message:
         'The dialplan for the setting follow does not answer, so do not disturb and forwarding are not replicated.',
-      remedy: 'Run "lampfield asterisk setup".',
     })
   }
 }

@@ -1,7 +1,7 @@
 /** Detects whether the local Asterisk runs, and puts the node on standby while it does not. */
 import { every, type Cancel, type Clock, type Log } from '../../cluster/environment.ts'
 import type { Node } from '../../cluster/node.ts'
-import { setupAdvice, startAdvice, type Problems } from '../problems.ts'
+import type { Problems } from '../problems.ts'
 import { addressText } from '../settings.ts'
 import type { SipSocket } from '../sip/socket.ts'
 import type { Identity } from './identity.ts'
@@ -117,7 +117,6 @@ export class Watchdog {
     }
     problems.raise('no-reports', {
       message: `Asterisk at ${this.#address} accepts states, but reports none.`,
-      remedy: setupAdvice,
     })
   }
 
@@ -155,7 +154,6 @@ export class Watchdog {
     problems.raise('no-response', {
       severity,
       message: `Asterisk does not answer at ${this.#address}.`,
-      remedy: startAdvice,
     })
 
     // An Asterisk with another port publishes from it again when it starts.

@@ -83,7 +83,6 @@ export class Store {
 
     problems.raise('journal', {
       message: `After a crash of this node, lamps may stay on in Asterisk: ${message}.`,
-      remedy: 'Check the disk of its data directory.',
     })
   }
 

@@ -25,7 +25,7 @@ export const mailboxCommands: readonly Command[] = [
   query({
     usage: 'mwi get <mailbox>',
     summary: 'Print the message counts of a mailbox',
-    help: 'Prints the message counts of a mailbox. Exits with 1 if no live server reports it.',
+    help: 'Prints the message counts of a mailbox. Exits with 1 if no counts are known. Counts remain when the server that reported them stops or crashes.',
     examples: ['mwi get 100@default'],
     request: async ({ client, args: [mailbox] }) =>
       (await client.mailbox(parseMailbox(mailbox))) ?? null,

@@ -4,6 +4,7 @@
  */
 import { dirname, join } from 'node:path'
 import ts from 'typescript'
+import { problemKinds } from '../../../src/asterisk/problems.ts'
 import { rows } from '../../../src/cli/configuration/configuration.ts'
 import { commonFlags } from '../../../src/cli/command.ts'
 import { commands } from '../../../src/cli/program.ts'
@@ -70,6 +71,20 @@ export function alarmsPage(): string {
       Object.entries(conditionKinds).map(([kind, { severity, meaning, remedy }]) => [
         code(kind),
         severity,
+        plain(meaning),
+        kind === 'asterisk'
+          ? 'See [Problems with Asterisk](#problems-with-asterisk).'
+          : plain(remedy),
+      ]),
+    ),
+    '## Problems with Asterisk',
+    wrap(
+      `The alarm \`asterisk\` is one of these. \`lampfield status\` prints its message and remedy, and \`--json\` also its subject.`,
+    ),
+    table(
+      ['subject', 'meaning', 'remedy'],
+      Object.entries(problemKinds).map(([subject, { meaning, remedy }]) => [
+        code(subject),
         plain(meaning),
         plain(remedy),
       ]),
