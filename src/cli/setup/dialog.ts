@@ -1,4 +1,5 @@
 /** What the setup prints, and what it asks. */
+import { problemLine } from '../severity.ts'
 import { paint, withPrompt, type Output, type Terminal } from '../terminal.ts'
 import type { Plan, PlanOptions } from './plan/plan.ts'
 import type { ClusterReport } from './verify/cluster.ts'
@@ -56,7 +57,7 @@ export function printSuccess(stdout: Output, plan: Plan, cluster: ClusterReport)
   const { agreed, alarms } = cluster.check
   stdout.write(`${paint(stdout, headlineOf(cluster), 'green')}\n`)
   if (!agreed) {
-    for (const alarm of alarms) stdout.write(`${paint(stdout, `alarm: ${alarm}`, 'red')}\n`)
+    for (const alarm of alarms) stdout.write(`${problemLine(stdout, alarm, cluster.conditions)}\n`)
   }
   printNotes(stdout, plan, cluster)
 

@@ -1,6 +1,7 @@
 /** With which servers the restarted node shares its states, or why with none. */
 import type { ControlClient } from '../../../control/client/client.ts'
 import type { Check, Member } from '../../../control/schemas.ts'
+import type { Condition } from '../../../model/condition.ts'
 import { pollUntil } from '../../wait.ts'
 
 /** A node finds the others within this time, or knows why it cannot reach them. */
@@ -10,6 +11,7 @@ export interface ClusterReport {
   /** The other live servers. */
   readonly others: readonly Member[]
   readonly check: Check
+  readonly conditions: readonly Condition[]
   readonly isBehindFirewall: boolean
   readonly hasKey: boolean
 }
@@ -32,6 +34,6 @@ export async function readCluster(client: ControlClient): Promise<ClusterReport>
   // An alarm can begin during the check, so the members are read again.
   const alarms = (await client.members()).flatMap(({ alarmDetails = [] }) => alarmDetails)
   const isBehindFirewall = alarms.some(({ cause }) => cause === 'firewall')
-  const { keyed } = await client.node()
-  return { others, check, isBehindFirewall, hasKey: keyed }
+  const { keyed, conditions = [] } = await client.node()
+  return { others, check, conditions, isBehindFirewall, hasKey: keyed }
 }
