@@ -28,6 +28,16 @@ export function readRows(text: string, onRow: RowHandler): number {
   return lines.length
 }
 
+/** Recognizes the formats that phone books often have, but that cannot be imported. */
+export function unsupportedFormatOf(text: string): 'vCard' | 'XML' | undefined {
+  const content = text.trim()
+  if (/^BEGIN\s*:\s*VCARD\b/i.test(content)) return 'vCard'
+
+  // A table can begin with a cell such as `<unknown>`, but it does not also end with a closing tag.
+  const isElement = content.startsWith('<') && /<\/[^<>]+>$/.test(content)
+  return isElement || /^<\?xml\b/i.test(content) ? 'XML' : undefined
+}
+
 function formatOf(lines: readonly string[]): Format | undefined {
   let titleLines = 0
   for (const [at, line] of lines.entries()) {

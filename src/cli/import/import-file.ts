@@ -4,7 +4,7 @@ import { importLimits, isInFamily } from '../../control/routes/database-bulk.ts'
 import type { DatabaseValue } from '../../control/schemas.ts'
 import { readTextStream, type TextFile } from '../../control/text-file.ts'
 import { counted, warn, type Terminal } from '../terminal.ts'
-import { readRows } from './formats.ts'
+import { readRows, unsupportedFormatOf } from './formats.ts'
 import { columnsOf, readPhoneBook, type Columns, type Skipped } from './phone-book.ts'
 import { printable, refusal, type Fault } from './row.ts'
 import { Selection } from './selection.ts'
@@ -36,6 +36,10 @@ export async function readImportFile(
   const name = path === '-' ? 'standard input' : path
   const stream = path === '-' ? terminal.stdin : createReadStream(path)
   const file = await readTextStream(stream, name, importLimits, encoding)
+  const unsupported = unsupportedFormatOf(file.text)
+  if (unsupported !== undefined) {
+    throw refusal(`${name} is in ${unsupported} format: export the phone book as CSV instead`)
+  }
   warnOfEncoding(name, file, terminal)
 
   const selection = new Selection(name, family)

@@ -1,9 +1,10 @@
 /** Reads the CSV of another system's phone book, from the columns that the user has chosen. */
+import { matcher } from '../../model/name.ts'
 import { cellsFault, delimiters, readRecords, unguarded, type CsvRecord } from './csv.ts'
 import { callerIdOf, splitNumbers } from './phone-number.ts'
 import { printable, titleMaxLines, type RowHandler } from './row.ts'
 
-/** Each is a list of headings or of positions from 1, separated by commas. */
+/** Each is a list of headings, which can contain `*`, or of positions from 1, separated by commas. */
 export interface Columns {
   readonly numbers: string
   readonly names: string
@@ -108,8 +109,8 @@ function layoutOf(text: string, columns: Columns): Layout | undefined {
       return {
         delimiter,
         header: chosen.every(isPosition) ? undefined : record,
-        numbers: numbers.flatMap((name) => indexesOf(name, record)),
-        names: names.flatMap((name) => indexesOf(name, record)),
+        numbers: distinctIndexesOf(numbers, record),
+        names: distinctIndexesOf(names, record),
       }
     }
   }
@@ -130,16 +131,28 @@ const isPosition = (name: string): boolean => /^\s*\d+\s*$/.test(name)
 
 /** Splits a list of columns, unless it is one heading with a comma. */
 const namesIn = (list: string, header: CsvRecord): string[] =>
-  indexesOf(list, header).length > 0 ? [list] : list.split(',')
+  exactIndexesOf(list, header).length > 0 ? [list] : list.split(',')
 
-/** Several columns can have one heading. Case and spaces do not matter. */
-function indexesOf(name: string, { cells }: CsvRecord): number[] {
-  const folded = (heading: string): string =>
-    heading
-      .normalize()
-      .toLowerCase()
-      .replaceAll(/[\s_\p{Cf}]/gu, '')
+/** A column that several of the names match is used once. */
+const distinctIndexesOf = (names: readonly string[], header: CsvRecord): number[] => [
+  ...new Set(names.flatMap((name) => indexesOf(name, header))),
+]
 
+/** `*` matches any string, unless a heading has exactly this name, as in `Name*`. */
+function indexesOf(name: string, header: CsvRecord): number[] {
+  const exact = exactIndexesOf(name, header)
+  // A pattern could also match the only cell of a title above the header.
+  const isTitle = header.cells.filter(Boolean).length < 2
+  if (exact.length > 0 || isTitle) return exact
+
+  const matches = matcher(folded(name))
+  return header.cells.flatMap((cell, index) =>
+    cell !== '' && matches(folded(cell)) ? [index] : [],
+  )
+}
+
+/** Several columns can have one heading. */
+function exactIndexesOf(name: string, { cells }: CsvRecord): number[] {
   return cells.flatMap((cell, index) => {
     const isMeant = isPosition(name)
       ? Number(name) === index + 1
@@ -147,3 +160,10 @@ function indexesOf(name: string, { cells }: CsvRecord): number[] {
     return isMeant ? [index] : []
   })
 }
+
+/** Case, spaces and underscores do not matter in a heading. */
+const folded = (heading: string): string =>
+  heading
+    .normalize()
+    .toLowerCase()
+    .replaceAll(/[\s_\p{Cf}]/gu, '')

@@ -38,6 +38,10 @@ function commandsIn(script: string): string[][] {
 }
 
 const books = {
+  'contacts.csv': `groupname,grouptype,displayname,fname,lname,phone_1_type,phone_1_number,phone_1_extension,phone_2_type,phone_2_number,phone_2_extension
+Customers,external,"Ann Example",Ann,Example,work,0305550101,12,cell,+491715550102,
+Customers,external,"Bo Müller",Bo,Müller,home,0305550103,,,,
+`,
   'phonebook.csv': `"Ann Example";"0305550101";"11"
 "Ann Example";"+491715550102";""
 "Bo Müller";"0305550103";""
@@ -53,12 +57,15 @@ Bo,,Müller,,,,,,,,,030/5550103,,,,,,\r
 `,
 }
 
+/** The arguments with which the manual imports this file. */
+function argumentsFor(name: string): string[] {
+  const commands = commandsIn(example('values.md', '--number-columns'))
+  return commands.find((words) => words.includes(name))!.slice(3)
+}
+
 describe.for(Object.entries(books))('the export %s', ([name, content]) => {
   test('is imported by the command of the manual', async () => {
-    const commands = commandsIn(example('values.md', '--number-columns'))
-    const args = commands.find((words) => words.includes(name))!.slice(3)
-
-    expect(await imports(content, ...args)).toEqual({
+    expect(await imports(content, ...argumentsFor(name))).toEqual({
       code: 0,
       out: 'imported 3 values\n',
       err: '',
@@ -73,10 +80,50 @@ describe.for(Object.entries(books))('the export %s', ([name, content]) => {
   test('is refused without the options, with a list of its columns', async () => {
     expect(await imports(content, 'cidname')).toMatchObject({
       code: 2,
-      err: expect.stringMatching(/ 2 {2}(0305550101|Middle Name)\n[^]* --number-columns/),
+      err: expect.stringMatching(/ 2 {2}(0305550101|Middle Name|grouptype)\n[^]* --number-columns/),
     })
     expect(shared()).toEqual({})
   })
+})
+
+describe('the command of the manual imports every phone column', () => {
+  test.for([
+    ['google.csv', 'Phone 1 - Value', '1'],
+    ['google.csv', 'Phone 1 - Value,Phone 2 - Value,Phone 3 - Value', '1,2,3'],
+    ['outlook.csv', 'Home Phone,Home Phone 2,Business Phone,Mobile Phone', '1,2,3,4'],
+  ] as const)('of %s with %s', async ([name, headings, numbers]) => {
+    await imports(`First Name,Last Name,${headings}\nJo,Smith,${numbers}\n`, ...argumentsFor(name))
+    expect(Object.keys(shared()).sort()).toEqual(numbers.split(',').map((key) => `cidname/${key}`))
+  })
+})
+
+describe('a phone book that is not a table', () => {
+  const vCard = 'BEGIN:VCARD\nVERSION:3.0\nN:Smith;Jo;;;\nADR;TYPE=WORK:;;12;Town\nEND:VCARD\n'
+  const xml = '<Directory>\n<Entry><Name>Smith, Jo</Name><Tel>555</Tel></Entry>\n</Directory>\n'
+
+  test.for([
+    ['vCard', vCard],
+    ['vCard', `\ufeff\r\n${vCard.toLowerCase().replaceAll('\n', '\r\n')}`],
+    ['XML', xml],
+    ['XML', `<?xml version="1.0"?>\n<contacts name="Smith, Jo"/>`],
+  ] as const)('is recognized as %s, with or without columns (%#)', async ([format, content]) => {
+    for (const args of [['cidname'], choosing('3', '1')]) {
+      const { code, err } = await imports(content, ...args)
+      expect(err).toMatch(
+        new RegExp(`is in ${format} format.* as CSV.*\\n.*nothing was imported\\n$`),
+      )
+      expect(code).toBe(2)
+    }
+    expect(shared()).toEqual({})
+  })
+
+  test.for([`<unknown>;555\n`, `Jo;555;"\n${vCard}"\n`, `Jo;555;<b>VIP</b>`])(
+    'is not confused with the table %j',
+    async (content) => {
+      await imports(content, ...choosing('2', '1'))
+      expect(Object.keys(shared())).toEqual(['cidname/555'])
+    },
+  )
 })
 
 describe('a cell of numbers', () => {
@@ -116,6 +163,9 @@ describe('db import of a phone book', () => {
     ['Staff, by name\n\nNAME\t number\n"Smith,\nJo"\t555\n', 'Number', 'Name'],
     ['Last, First;Tel;Tel\nSmith, Jo;;555\n', 'Tel', 'Last, First'],
     ['First;Middle;Last;Tel\nJo;;Smith,;555\n', '4', 'Last, Middle, 1'],
+    ['First Name;Last Name;TEL 1\nJo;Smith,;555\n', 'tel*', 'Last Name,*name'],
+    ['Phone list by name;\nName;Phone\nSmith, Jo;555\n', 'Phone*', '*Name'],
+    ['Name*;Name 2;Tel\nSmith, Jo;Sales;555\n', 'Tel', 'Name*'],
   ] as const)('finds the columns of %j', async ([content, numbers, names]) => {
     await imports(content, ...choosing(numbers, names))
     expect(shared()).toEqual({ 'cidname/555': 'Smith, Jo' })
@@ -152,6 +202,7 @@ describe('db import of a phone book', () => {
     ['a/1,x\n', [], /:1: .* the header key,value/],
     ['\x1b[2JName;Number\n', [], / 1 {2}\[2JName\n/],
     ['Name;Tel\nJo;555\n', byHeading, /no column "Number"\n[^]* 2 {2}Tel\n/],
+    ['Name;Tel\nJo;555\n', choosing('Phone*', 'Name'), /no column "Phone\*"/],
     ['Jo;555\n', choosing('3', '0'), /no column "3" or "0"/],
     ['Jo;555\n', choosing('1', '2'), /"Jo" is not a phone number[^]* 2 {2}555\n/],
     ['Name;Number\nJo;\n', byHeading, /no row with a number and a name/],
