@@ -25,6 +25,12 @@ const withLibraries: BuildOptions = {
   },
 }
 
+/** Releases up to 0.8 import these libraries under aliases, which this checkout does not install. */
+const formerAliases = {
+  '@chainsafe/libp2p-noise': '@libp2p/noise',
+  '@chainsafe/libp2p-yamux': '@libp2p/yamux',
+}
+
 export async function buildWorker(): Promise<void> {
   const entryPoints = ['bench/harness/worker/main.ts']
   await build({ ...forNode, entryPoints, packages: 'external', outfile: workerFile })
@@ -37,7 +43,10 @@ export async function buildGossipsub(): Promise<void> {
 
 /** `source` is the directory of a checkout, or a git revision. Returns the path of the library. */
 export async function buildLampfield(source: string, name: string): Promise<string> {
-  const checkout = existsSync(`${source}/src`) ? source : unpack(source)
+  const isDirectory = existsSync(`${source}/src`)
+  const checkout = isDirectory ? source : unpack(source)
+  // Another checkout has its own libraries.
+  const options = isDirectory ? withLibraries : { ...withLibraries, alias: formerAliases }
   const library = resolve(`node_modules/.cache/lampfield-bench/${name}.mjs`)
   const contents = modules
     .filter((module) => existsSync(`${checkout}/src/${module}.ts`))
@@ -46,13 +55,13 @@ export async function buildLampfield(source: string, name: string): Promise<stri
 
   await Promise.all([
     build({
-      ...withLibraries,
+      ...options,
       stdin: { contents, resolveDir: resolve(checkout) },
       outfile: library,
     }),
     // It is split as by `npm run build:program`, so a daemon loads what an installed one does.
     build({
-      ...withLibraries,
+      ...options,
       entryPoints: [`${checkout}/src/cli/main.ts`],
       splitting: true,
       outdir: dirname(executableOf(library)),

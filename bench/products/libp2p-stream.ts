@@ -19,8 +19,8 @@ export const libp2pStream: Product = {
     await import(lampfield)
     const { createLibp2p } = await import('libp2p')
     const { tcp } = await import('@libp2p/tcp')
-    const { noise } = await import('@chainsafe/libp2p-noise')
-    const { yamux } = await import('@chainsafe/libp2p-yamux')
+    const { noise } = await import('@libp2p/noise')
+    const { yamux } = await import('@libp2p/yamux')
     const { multiaddr } = await import('@multiformats/multiaddr')
     const lp = await import('it-length-prefixed')
 

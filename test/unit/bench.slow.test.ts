@@ -1,5 +1,5 @@
 /** The bench as a new user runs it, on a machine that has nothing but Node.js. */
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { readFileSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -218,5 +218,17 @@ describe('the timeline of a partition', () => {
       ],
     ])
     expect(moments.map(({ keys }) => keys)).toEqual([1, 0, 1, 0])
+  })
+})
+
+describe('--against', () => {
+  test('builds release 0.8, which imports noise and yamux under other names', () => {
+    const script = `import { buildLampfield } from './bench/harness/build.ts'
+      const { createNode } = await import(await buildLampfield('05ed2a6', 'release-0.8'))
+      console.log(createNode().status)`
+    const args = ['--import', 'tsx', '--input-type=module', '--eval', script]
+
+    const { stdout, stderr } = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8' })
+    expect(stdout, stderr).toBe('idle\n')
   })
 })

@@ -11,8 +11,8 @@ import {
   type Socket,
 } from 'node:net'
 import { pipeline } from 'node:stream'
-import { noise } from '@chainsafe/libp2p-noise'
-import { yamux } from '@chainsafe/libp2p-yamux'
+import { noise } from '@libp2p/noise'
+import { yamux } from '@libp2p/yamux'
 import { identify } from '@libp2p/identify'
 import type { MessageStream, StreamMuxerFactory } from '@libp2p/interface'
 import { tcp } from '@libp2p/tcp'

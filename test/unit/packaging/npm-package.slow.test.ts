@@ -1,0 +1,74 @@
+/** The packed tarball, as the projects of applications use it. */
+import { spawnSync } from 'node:child_process'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { makeDirectory } from '../../support/machine.ts'
+import { read, root } from '../../support/manual-pages.ts'
+
+const directory = makeDirectory()
+
+/** Returns the output of a script, or fails with it. `$1` is the checkout. */
+function shell(script: string): string {
+  const { status, stdout, stderr } = spawnSync('sh', ['-ec', script, 'sh', root], {
+    cwd: directory,
+    encoding: 'utf8',
+  })
+  expect(status, stdout + stderr).toBe(0)
+  return stdout
+}
+
+/** Builds and packs the library, and unpacks it in `app`, with the dependencies of the checkout. */
+function installTarball(): void {
+  mkdirSync(join(directory, 'app/node_modules/lampfield'), { recursive: true })
+  shell(`ln -s "$1/node_modules"
+    mkdir source; cp -r "$1/src" "$1/package.json" "$1/tsconfig.json" source
+    node_modules/.bin/tsc -p source/src --noCheck
+    npm pack ./source --ignore-scripts
+    tar -xf lampfield-*.tgz -C app/node_modules/lampfield --strip-components 1`)
+}
+
+/** The settings of NestJS 10. TypeScript 5 implies `node10`, which ignores `exports`. */
+const compilerOptions = {
+  module: 'commonjs',
+  moduleResolution: 'node10',
+  ignoreDeprecations: '6.0',
+  target: 'ES2021',
+  skipLibCheck: true,
+  types: ['node'],
+}
+
+const application = `
+import { createNode } from 'lampfield'
+import { VirtualCluster } from 'lampfield/testing'
+
+async function main(): Promise<void> {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [{ node }] = await cluster.add(1)
+  await node.set('device_state', 'PJSIP/alice', 'INUSE')
+  console.log(createNode().status, node.get('device_state', 'PJSIP/alice'))
+
+  // @ts-expect-error The types must be real, and not "any".
+  await node.set('device_state', 'PJSIP/alice', 7).catch(() => {})
+}
+void main()
+`
+
+describe('the npm package', () => {
+  test('compiles and runs in a TypeScript project with "module": "commonjs"', () => {
+    installTarball()
+    writeFileSync(join(directory, 'app/package.json'), '{}')
+    writeFileSync(join(directory, 'app/tsconfig.json'), JSON.stringify({ compilerOptions }))
+    writeFileSync(join(directory, 'app/main.ts'), application)
+
+    expect(shell('node_modules/.bin/tsc -p app; node app/main.js')).toBe('idle INUSE\n')
+  })
+
+  test('installs only gossipsub under an alias', () => {
+    const { dependencies } = JSON.parse(read('package.json')) as {
+      dependencies: Record<string, string>
+    }
+    const aliases = Object.entries(dependencies).filter(([, range]) => range.startsWith('npm:'))
+    expect(aliases.map(([name]) => name)).toEqual(['@chainsafe/libp2p-gossipsub'])
+  })
+})
