@@ -25,7 +25,6 @@ import { configFlag, installationCommands } from './commands/installation.ts'
 import { mailboxCommands } from './commands/mailboxes.ts'
 import { manualPage } from './commands/manual.ts'
 import { memberCommands } from './commands/members.ts'
-import { writePackageFiles } from './commands/package-files.ts'
 import { statusCommand } from './commands/status.ts'
 import { valueCommands } from './commands/values.ts'
 import { faultsError, readConfiguration, rows } from './configuration/configuration.ts'
@@ -152,7 +151,7 @@ const otherVerbs = {
  */
 export async function run(args: readonly string[], terminal: Terminal): Promise<number> {
   let isSuccess = true
-  const parser = createParser(terminal, async (command, parsed) => {
+  const parser = createParser(terminal, commandsFor(args), async (command, parsed) => {
     const call = callOf(parsed, terminal)
     assertInScope(command, call)
     isSuccess = (await command.run(call)) !== false
@@ -185,7 +184,6 @@ export async function run(args: readonly string[], terminal: Terminal): Promise<
 function callOf(parsed: Parser, terminal: Terminal): Call {
   const options = parsed.optsWithGlobals<Call<{ config?: string }>['options']>()
   const { node, tokenFile, dataDir, config } = options
-  const configuration = readConfiguration({ dataDir, config }, terminal.env)
   const onWait = (what: string): void => {
     terminal.stderr.write(`the node has just started, and is waiting for ${what}\n`)
   }
@@ -198,6 +196,7 @@ function callOf(parsed: Parser, terminal: Terminal): Call {
     get client() {
       if (node !== undefined) return new ControlClient('', parseRemoteNode(node, tokenFile), onWait)
 
+      const configuration = readConfiguration({ dataDir, config }, terminal.env)
       const directory = configuration.settings.general.dataDir
       if (directory) return new ControlClient(directory, undefined, onWait)
       throw faultsError(configuration)
@@ -215,8 +214,19 @@ function assertInScope({ usage, scope }: Command, { options }: Call): void {
   }
 }
 
+/**
+ * The commands that the parser must know for a command line. It takes milliseconds to declare all of
+ * them, which only the main help and the suggestions for an unknown command need.
+ */
+function commandsFor([first]: readonly string[]): readonly Command[] {
+  const all = [...commands, completeCommand, packageCommand]
+  const named = all.filter(({ usage }) => usage.split(' ')[0] === first)
+  return named.length > 0 ? named : all
+}
+
 function createParser(
   { stdout, stderr }: Terminal,
+  candidates: readonly Command[],
   execute: (command: Command, parsed: Parser) => Promise<void>,
 ): Parser {
   const program = new Parser('lampfield')
@@ -237,7 +247,7 @@ function createParser(
     })
     .exitOverride()
   for (const [flag, text] of Object.entries(commonFlags)) program.option(flag, text)
-  for (const command of [...commands, completeCommand, packageCommand]) {
+  for (const command of candidates) {
     const { usage, summary, help, options = {}, examples = [] } = command
     const { parent, own } = placeOf(program, usage)
     const parsed = parent
@@ -283,7 +293,10 @@ const packageCommand = command({
   summary: 'Write the files of the Debian package',
   help: 'Writes the files of the Debian package that depend on this machine.',
   options: { '--first': 'also the configuration, unless there is one' },
-  run: async ({ options }) => writePackageFiles(options.first === true),
+  async run({ options }) {
+    const { writePackageFiles } = await import('./commands/on-demand.ts')
+    writePackageFiles(options.first === true)
+  },
 })
 
 /** Completion scripts call it. */

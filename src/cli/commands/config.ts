@@ -6,7 +6,6 @@ import {
   readConfiguration,
   sampleConf,
 } from '../configuration/configuration.ts'
-import { startFaults } from '../daemon/start-checks.ts'
 import { paint } from '../terminal.ts'
 import { command, type Command } from '../command.ts'
 
@@ -27,6 +26,7 @@ export const configCommands: readonly Command[] = [
     options: { '--json': 'print JSON' },
     examples: ['config check', 'config check /etc/asterisk/res_corosync.conf'],
     async run({ args: [file], options: { json }, terminal: { env, stdout } }) {
+      const { startFaults } = await import('./on-demand.ts')
       const configuration = readConfiguration({ config: file }, env)
       const { warnings } = configuration
       const faults = [...configuration.faults, ...(await startFaults(configuration))]

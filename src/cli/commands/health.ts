@@ -5,7 +5,6 @@ import { ifNotFound } from '../../control/client/fallbacks.ts'
 import type { NodeInfo } from '../../control/schemas.ts'
 import { conditionKinds, sentencesOf, type Condition } from '../../model/condition.ts'
 import { wholeNumber } from '../configuration/settings.ts'
-import { asteriskStatus, setupAdvice } from '../setup/status.ts'
 import { paint, table } from '../terminal.ts'
 import { query, type Call, type Command } from '../command.ts'
 
@@ -93,7 +92,10 @@ export const healthCommands: readonly Command[] = [
     usage: 'asterisk status',
     summary: 'Show the link to Asterisk',
     help: 'Shows the connection to the Asterisk on this machine. Exits with 1 if there is a problem. For root it also reports causes in the configuration of Asterisk.',
-    request: ({ client, options, terminal }) => asteriskStatus(client, options, terminal.env),
+    async request({ client, options, terminal }) {
+      const { asteriskStatus } = await import('./on-demand.ts')
+      return asteriskStatus(client, options, terminal.env)
+    },
     show: ({ problems, ...status }, output) =>
       [
         ...Object.entries(status).map(
@@ -117,6 +119,7 @@ export async function setupConditions(
   bridge: BridgeStatus | undefined,
   { options, terminal }: Call,
 ): Promise<Condition[]> {
+  const { setupAdvice } = await import('./on-demand.ts')
   const { severity } = conditionKinds.setup
   const messages = await setupAdvice(bridge, options, terminal.env)
   return messages.map((message) => ({

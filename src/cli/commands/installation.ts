@@ -1,14 +1,11 @@
 /** The commands that connect this server with its cluster, its Asterisk and systemd. */
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
-import { pjsipConf } from '../../asterisk/link/pjsip-conf.ts'
 import { CommandError } from '../command-error.ts'
 import { newClusterKey } from '../configuration/cluster-key.ts'
 import { faultsError, readConfiguration, systemConfFile } from '../configuration/configuration.ts'
 import { bridgeSettings } from '../configuration/settings.ts'
 import { systemdUnit } from '../daemon/systemd.ts'
-import { invite, join } from '../join/join.ts'
-import { setUpAsterisk } from '../setup/setup.ts'
 import { command, type Command } from '../command.ts'
 
 export const configFlag = {
@@ -28,7 +25,10 @@ export const installationCommands: readonly Command[] = [
       '--yes': 'do not ask',
     },
     examples: ['invite', 'invite --address pbx1.example.com'],
-    run: invite,
+    async run(call) {
+      const { invite } = await import('./on-demand.ts')
+      return invite(call)
+    },
   }),
   command({
     usage: 'join [line...]',
@@ -37,7 +37,10 @@ export const installationCommands: readonly Command[] = [
     help: 'Joins a cluster with the invitation that "lampfield invite" printed. Without an argument it reads the invitation from standard input, where other users cannot see it. It writes the key and the settings, restarts the node, and exits with 1 if it reaches no other server.',
     options: { ...configFlag, '--yes': 'do not ask before leaving a cluster that has another key' },
     examples: ['join', 'join < invitation.txt'],
-    run: join,
+    async run(call) {
+      const { join } = await import('./on-demand.ts')
+      return join(call)
+    },
   }),
   command({
     usage: 'keygen <file>',
@@ -75,7 +78,10 @@ export const installationCommands: readonly Command[] = [
       '--yes': 'do not ask',
       '--undo': 'restore the previous state',
     },
-    run: setUpAsterisk,
+    async run(call) {
+      const { setUpAsterisk } = await import('./on-demand.ts')
+      return setUpAsterisk(call)
+    },
   }),
   command({
     usage: 'asterisk config',
@@ -87,6 +93,8 @@ export const installationCommands: readonly Command[] = [
     async run({ options, terminal }) {
       const configuration = readConfiguration(options, terminal.env)
       if (configuration.faults.length > 0) throw faultsError(configuration)
+
+      const { pjsipConf } = await import('./on-demand.ts')
       terminal.stdout.write(pjsipConf(bridgeSettings(configuration.settings)))
     },
   }),

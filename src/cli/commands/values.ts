@@ -3,8 +3,6 @@ import type { ControlClient } from '../../control/client/client.ts'
 import type { Progress } from '../../control/schemas.ts'
 import { invalid } from '../../model/error.ts'
 import { shellWord } from '../../model/name.ts'
-import { csvOf } from '../import/csv.ts'
-import { familyHint, readImportFile } from '../import/import-file.ts'
 import type { Columns } from '../import/phone-book.ts'
 import { counted, expiryColumn, table, warn, type Output, type Terminal } from '../terminal.ts'
 import { alias, command, query, type Call, type Command } from '../command.ts'
@@ -110,6 +108,7 @@ async function exportValues({
   args: [family],
   terminal,
 }: Call<unknown, [family?: string]>): Promise<void> {
+  const { csvOf, familyHint } = await import('./on-demand.ts')
   const values = await client.values(family)
   terminal.stdout.write(csvOf(values))
   if (family === undefined || values.length > 0) return
@@ -134,6 +133,7 @@ async function importValues({
     throw invalid('--replace needs a family, as in "lampfield db import --replace FILE cidname"')
   }
 
+  const { readImportFile } = await import('./on-demand.ts')
   const { values, skipped } = await readImportFile(
     path,
     {

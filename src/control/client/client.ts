@@ -1,5 +1,5 @@
 /** The client with which commands ask a node over HTTP. */
-import { request, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { text as readAll } from 'node:stream/consumers'
@@ -12,6 +12,7 @@ import type { MailboxCounts } from '../../model/mailbox.ts'
 import { nameMaxBytes } from '../../model/name.ts'
 import { ifNotFound } from './fallbacks.ts'
 import { pathOf } from './path.ts'
+import { requestLocal } from './request.ts'
 import { refusal, requestRemote, unreachable, type RemoteNode } from './remote.ts'
 import type {
   Channel,
@@ -348,7 +349,7 @@ export class ControlClient {
       const options = { method, agent: false, signal, timeout: timeoutMs }
       const outgoing =
         remote === undefined
-          ? request({ ...options, path: target, socketPath: socketPath(dataDirectory) })
+          ? requestLocal(socketPath(dataDirectory), target, options)
           : requestRemote(remote, target, options)
 
       let incoming: IncomingMessage | undefined

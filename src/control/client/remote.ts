@@ -1,8 +1,8 @@
 /** Reaches the HTTP interface of a node on another machine. */
-import { request, type ClientRequest, type RequestOptions } from 'node:http'
-import { request as requestOverTls } from 'node:https'
+import type { ClientRequest, RequestOptions } from 'node:http'
 import { invalid, LampfieldError } from '../../model/error.ts'
 import { readTokenFile } from '../token.ts'
+import { requestUrl } from './request.ts'
 
 /** A node on another machine, which serves HTTP. */
 export interface RemoteNode {
@@ -30,7 +30,7 @@ export function requestRemote(
 ): ClientRequest {
   const address = new URL(url.pathname.replace(/\/$/, '') + target, url)
   const headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
-  return (url.protocol === 'https:' ? requestOverTls : request)(address, { ...options, headers })
+  return requestUrl(address, { ...options, headers })
 }
 
 /** Why the connection failed. */
