@@ -1,0 +1,50 @@
+import { execFile } from 'node:child_process'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { describe, expect, test } from 'vitest'
+import { bundle } from '../../support/bundle.ts'
+import { makeDirectory } from '../../support/machine.ts'
+import { ServedNode } from '../../support/served-node.ts'
+
+/** Runs the built program, and returns its output and the URL of each script that V8 has run. */
+async function runWithCoverage(args: readonly string[]): Promise<{ out: string; urls: string[] }> {
+  const directory = makeDirectory()
+  const { stdout } = await promisify(execFile)(
+    process.execPath,
+    [await bundle('src/cli/main.ts'), ...args],
+    { env: { NODE_V8_COVERAGE: directory } },
+  )
+
+  const [file = ''] = readdirSync(directory)
+  const { result } = JSON.parse(readFileSync(join(directory, file), 'utf8')) as {
+    result: { url: string }[]
+  }
+  return { out: stdout, urls: result.map(({ url }) => url) }
+}
+
+/** The bundler names each source file in a comment above its code. */
+function sourcesIn(url: string): string[] {
+  const code = readFileSync(new URL(url), 'utf8')
+  return code.match(/(?<=^\/\/ )(src|node_modules)\/\S+$/gm) ?? []
+}
+
+describe('the start of a client command', () => {
+  test('get loads neither the code of other commands, nor TLS, nor undici', async () => {
+    await using served = await ServedNode.start('pbx1')
+    await served.client.setDeviceState('Custom:door', 'INUSE')
+
+    const args = ['get', 'Custom:door', '--data-dir', served.directory]
+    const { out, urls } = await runWithCoverage(args)
+    const sources = urls.filter((url) => url.startsWith('file:')).flatMap(sourcesIn)
+
+    expect(out).toBe('INUSE\n')
+    expect(urls).toContain('node:http')
+    expect(urls.filter((url) => /^node:(https|tls|.*undici.*)$/.test(url))).toEqual([])
+
+    const unneeded =
+      /^src\/(asterisk|cli\/(setup|join|files|demo)|control\/routes)\/|\/(csv-parse|libp2p|yjs|fastify)\//
+    expect(sources).toContain('src/control/client/client.ts')
+    expect(sources.filter((source) => unneeded.test(source))).toEqual([])
+  })
+})
