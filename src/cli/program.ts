@@ -27,7 +27,7 @@ import { manualPage } from './commands/manual.ts'
 import { memberCommands } from './commands/members.ts'
 import { statusCommand } from './commands/status.ts'
 import { valueCommands } from './commands/values.ts'
-import { faultsError, readConfiguration, rows } from './configuration/configuration.ts'
+import { readDataDirectory, rows } from './configuration/configuration.ts'
 import { delayRestart, isJournal, withPriority } from './daemon/systemd.ts'
 import type { Terminal } from './terminal.ts'
 
@@ -196,10 +196,8 @@ function callOf(parsed: Parser, terminal: Terminal): Call {
     get client() {
       if (node !== undefined) return new ControlClient('', parseRemoteNode(node, tokenFile), onWait)
 
-      const configuration = readConfiguration({ dataDir, config }, terminal.env)
-      const directory = configuration.settings.general.dataDir
-      if (directory) return new ControlClient(directory, undefined, onWait)
-      throw faultsError(configuration)
+      const directory = readDataDirectory({ dataDir, config }, terminal.env)
+      return new ControlClient(directory, undefined, onWait)
     },
   }
 }

@@ -124,6 +124,19 @@ function valueOf(settings: Settings, { section, name }: Row): unknown {
   return (settings as Record<string, Record<string, unknown>>)[section]?.[name]
 }
 
+/**
+ * The data directory, which is the only setting that a client of the node needs. Throws all errors
+ * of the configuration if this setting is invalid.
+ */
+export function readDataDirectory(flags: Flags, env: NodeJS.ProcessEnv): string {
+  const entries = readEntries(configurationFile(flags, env), [], [])
+  const row = rows.find(({ id }) => id === 'data_dir')!
+  const directory = table.general.dataDir.read(givenFor(row, flags, env, entries), [])
+  if (directory) return directory
+
+  throw faultsError(readConfiguration(flags, env))
+}
+
 /** This many findings fit on a terminal. */
 const findingsMax = 20
 
