@@ -125,6 +125,13 @@ export const conditionKinds = {
       'The configuration of Asterisk has changed, or is from an earlier release. Only commands that root runs on this server can see it.',
     remedy: 'Run "lampfield asterisk setup".',
   },
+  corosync: {
+    severity: 'maintenance',
+    meaning:
+      'Asterisk still shares states through res_corosync, which turns lamps off when corosync stops. Only commands that root runs on this server can see it.',
+    remedy:
+      'Disable the module, and restart Asterisk: see "Move each server" in the migration guide.',
+  },
 } satisfies Readonly<Record<string, Row>>
 
 /** Such as `server-dead` or `joining`. The manual lists all kinds. Later releases can add more. */

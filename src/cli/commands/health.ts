@@ -120,16 +120,15 @@ export async function setupConditions(
   { options, terminal }: Call,
 ): Promise<Condition[]> {
   const { setupAdvice } = await import('./on-demand.ts')
-  const { severity } = conditionKinds.setup
-  const messages = await setupAdvice(bridge, options, terminal.env)
-  return messages.map((message) => ({
-    kind: 'setup',
+  const symptoms = await setupAdvice(bridge, options, terminal.env)
+  return symptoms.map(({ kind, message, remedy = conditionKinds[kind].remedy }) => ({
+    kind,
     subject: '',
-    severity,
+    severity: conditionKinds[kind].severity,
     entity,
     server: name,
     message,
-    remedy: '',
+    remedy,
   }))
 }
 

@@ -4,12 +4,15 @@
  */
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
+import type { Symptom } from '../../model/condition.ts'
 import { LampfieldError } from '../../model/error.ts'
 import { CommandError } from '../command-error.ts'
 import type { Flags } from '../configuration/configuration.ts'
 import type { Change } from '../files/draft.ts'
 import { checkHintSpelling } from './check/hints.ts'
 import { checkLoopback } from './check/loopback.ts'
+import { corosyncMessage } from './check/old-mechanisms.ts'
+import { isCorosyncActive } from './inspect/corosync.ts'
 import { readHints } from './inspect/dialplan.ts'
 import { LogTail } from './inspect/logs.ts'
 import { NodeConf } from './inspect/node-conf.ts'
@@ -49,10 +52,25 @@ export async function setupAdvice(
   status: BridgeStatus | undefined,
   flags: Flags,
   env: NodeJS.ProcessEnv,
-): Promise<string[]> {
-  return status?.connected === true && flags['node'] === undefined
-    ? diagnose(status, flags, env)
-    : []
+): Promise<Symptom[]> {
+  if (status?.connected !== true || flags['node'] !== undefined) return []
+
+  const [setup, corosync] = await Promise.all([
+    diagnose(status, flags, env),
+    diagnoseCorosync(status),
+  ])
+  return [
+    ...setup.map((message): Symptom => ({ kind: 'setup', message, remedy: '' })),
+    ...corosync.map((message): Symptom => ({ kind: 'corosync', message })),
+  ]
+}
+
+/** A node that only observes sends no states to Asterisk, so res_corosync cannot delete any. */
+function diagnoseCorosync({ mode }: BridgeStatus): Promise<string[]> {
+  return ifInspectable(async () => {
+    const isHarmful = mode === 'bridge' && (await isCorosyncActive(consoleTimeoutMs))
+    return isHarmful ? [corosyncMessage] : []
+  })
 }
 
 function diagnose(

@@ -247,6 +247,38 @@ describe('asterisk setup beside res_corosync', () => {
   })
 })
 
+describe('status beside res_corosync', () => {
+  test('reports maintenance until the module is disabled', async () => {
+    const sipPort = await freePort()
+    const asterisk = new ScriptedAsterisk('02:00:00:00:00:01', sipPort)
+    asterisk.own.set('PJSIP/100', 'INUSE')
+    await asterisk.start()
+    onTestFinished(() => asterisk.kill())
+
+    // This connection was configured by hand, so the setup has never warned.
+    const { at } = makeSite(transport, asterisk.port)
+    writeFileSync(
+      at('etc/lampfield.conf'),
+      `[asterisk]\nmode = bridge\nsip_listen = ${sipPort}\nasterisk = 127.0.0.1:${asterisk.port}\n`,
+    )
+    writeFileSync(at('console/corosync show config'), corosyncConfig('device_state'))
+    const node = await startNode(at('data'), ['--config', at('etc/lampfield.conf')])
+    onTestFinished(async () => void (await node.stop()))
+    const status = async (): Promise<unknown> =>
+      JSON.parse((await cli(['status', '--json', '--data-dir', at('data')])).out)
+
+    await expect.poll(status).toMatchObject({
+      healthy: false,
+      conditions: expect.arrayContaining([
+        expect.objectContaining({ kind: 'corosync', severity: 'maintenance' }),
+      ]),
+    })
+
+    writeFileSync(at('console/corosync show config'), 'No such command\n')
+    await expect.poll(status).toMatchObject({ healthy: true })
+  })
+})
+
 describe('asterisk setup beside XMPP', () => {
   const running = 'res_xmpp.so  Asterisk XMPP Interface  0  Running  core\n'
 

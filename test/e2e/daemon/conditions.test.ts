@@ -292,6 +292,7 @@ describe('invariant 21: all surfaces of a daemon', () => {
     expect(Object.keys(conditionKinds).filter((kind) => !(kind in causes))).toEqual([
       'stalled',
       'setup',
+      'corosync',
     ])
   })
 
