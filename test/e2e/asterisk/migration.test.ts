@@ -1,8 +1,9 @@
-/** The steps of the manual's page on migration, from SIP publication and back. */
+/** The steps of the manual's page on migration, from each mechanism that Asterisk has. */
 import { beforeAll, describe, expect, test } from 'vitest'
 import { has } from '../../support/machine.ts'
+import { corosyncRequirement, hasCorosync, startCorosync } from '../../support/pbx/corosync.ts'
 import { fileLifetime } from '../../support/pbx/lifetime.ts'
-import { plain, publication } from '../../support/pbx/plain.ts'
+import { notifyMailbox, plain, publication } from '../../support/pbx/plain.ts'
 import { startPbxServers, type PbxServer } from '../../support/pbx/server.ts'
 
 const kind = {
@@ -10,13 +11,24 @@ const kind = {
   files: { ...plain.files, 'pjsip.conf': `${plain.files['pjsip.conf']}#tryinclude old.conf\n` },
 }
 
-async function restartWith(server: PbxServer, sections: string): Promise<void> {
-  await server.write('/etc/asterisk/old.conf', sections)
+const canRun = has('root', 'ip', 'mmdebstrap')
+
+async function restartAsterisk(server: PbxServer): Promise<void> {
   await server.killAsterisk()
   await server.startAsterisk()
 }
 
-describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with SIP publication', () => {
+async function restartWith(server: PbxServer, sections: string): Promise<void> {
+  await server.write('/etc/asterisk/old.conf', sections)
+  await restartAsterisk(server)
+}
+
+const dryRun = (server: PbxServer): Promise<string> =>
+  server.run('lampfield asterisk setup --dry-run 2>&1')
+
+const setUp = (server: PbxServer): Promise<string> => server.run('lampfield asterisk setup --yes')
+
+describe.runIf(canRun)('two servers with SIP publication', () => {
   const life = fileLifetime()
   let [writer, reader] = [] as unknown as [PbxServer, PbxServer]
 
@@ -26,9 +38,9 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with SIP publicatio
   }
 
   /** An Asterisk that is refused once publishes nothing more, so the writer starts last. */
-  const usePublication = async (): Promise<void> => {
-    await restartWith(reader, publication('10.77.0.1'))
-    await restartWith(writer, publication('10.77.0.2'))
+  const usePublication = async (sectionsFor = publication): Promise<void> => {
+    await restartWith(reader, sectionsFor('10.77.0.1'))
+    await restartWith(writer, sectionsFor('10.77.0.2'))
   }
 
   beforeAll(async () => {
@@ -38,17 +50,142 @@ describe.runIf(has('root', 'ip', 'mmdebstrap'))('two servers with SIP publicatio
 
   test('move to Lampfield and back, and no lamp stays on', async () => {
     await expectShared('BUSY')
-    expect(await writer.run('lampfield asterisk setup --dry-run')).toContain('The plan')
+    expect(await dryRun(writer)).toMatch(
+      /The plan[^]*warning: .*SIP publication: \[other\] at \/etc\/asterisk\/old.conf:21/,
+    )
 
-    for (const server of [writer, reader]) {
-      await restartWith(server, '')
-      await server.run('lampfield asterisk setup --yes')
-    }
+    // The reader's node runs before the reader has moved, as in the guide.
+    await reader.run('systemctl start')
+    await restartWith(writer, '')
+    const first = await setUp(writer)
+    expect(first).toContain('Lampfield runs on pbx2, but reports no connected Asterisk')
+    expect(first).not.toMatch(/Hints are shared|warning/)
+
+    await restartWith(reader, '')
+    expect(await setUp(reader)).toContain('Hints are shared with pbx1.')
     await expectShared('NOT_INUSE')
     await expectShared('BUSY')
 
     for (const server of [writer, reader]) await server.run('lampfield asterisk setup --undo')
     await usePublication()
     await expectShared('RINGING')
+  })
+
+  test('keep their filters with the lines that the dry run prints', async () => {
+    // Each direction has its own filter, and mailboxes are not accepted.
+    await usePublication((other) =>
+      publication(other)
+        .replace('event = asterisk-devicestate\n', '$&@device_state_filter = lamp|sent\n')
+        .replace('mailbox_state = yes\n', 'device_state_filter = ^custom:(lamp|accepted)\n'),
+    )
+    const expectFiltered = async (state: string, messages: number): Promise<void> => {
+      await writer.run(notifyMailbox(messages, 0))
+      await expect.poll(() => writer.device('MWI:100@default')).toBe('INUSE')
+      for (const name of ['night', 'sent', 'accepted']) {
+        await writer.console(`devstate change Custom:${name} ${state}`)
+      }
+      // This change follows the others, so they would have arrived by now.
+      await expectShared(state)
+      for (const name of ['Custom:night', 'Custom:sent', 'Custom:accepted']) {
+        expect(await reader.device(name), name).toBe('UNKNOWN')
+      }
+      expect(await reader.device('MWI:100@default')).not.toBe('INUSE')
+    }
+    await expectFiltered('INUSE', 1)
+
+    for (const server of [writer, reader]) {
+      const lines = (await dryRun(server)).match(/(?<=^ {2})\w+ = .*/gm) ?? []
+      await server.write('/etc/lampfield/lampfield.conf', `[asterisk]\n${lines.join('\n')}\n`)
+      await restartWith(server, '')
+      await setUp(server)
+    }
+    await expectFiltered('BUSY', 2)
+
+    // The cluster has what the old publication sent, and not what it would have accepted.
+    await expect.poll(() => reader.run('lampfield get Custom:sent')).toBe('BUSY')
+    expect(await reader.run('lampfield get Custom:accepted || true')).not.toContain('BUSY')
+  })
+})
+
+describe.runIf(canRun)('a server with XMPP', () => {
+  test('gets a warning, and no refusal, while it distributes events', async (t) => {
+    const xmppConf = (value: string): string => `[general]
+[pbx]
+type = client
+serverhost = 127.0.0.1
+username = pbx@localhost
+secret = secret
+distribute_events = ${value}
+`
+    const files = { ...plain.files, 'xmpp.conf': xmppConf('yes') }
+    const [server] = (await startPbxServers(t, [{ ...plain, files }])) as [PbxServer]
+    const hasModule = (await server.console('module show like res_xmpp')).includes('res_xmpp.so')
+    t.skip(!hasModule && 'ASTERISK_ROOT' in process.env, 'this Asterisk was built without res_xmpp')
+
+    const warning = /warning: .*"distribute_events = no" at \/etc\/asterisk\/xmpp.conf:7/
+    expect(await dryRun(server)).toMatch(warning)
+    const output = await setUp(server)
+    expect(output).toMatch(warning)
+    expect(output).toContain('Asterisk is connected.')
+
+    await server.write('/etc/asterisk/xmpp.conf', xmppConf('no'))
+    await restartAsterisk(server)
+    expect(await dryRun(server)).not.toContain('warning')
+  })
+})
+
+describe.runIf(canRun)('servers with res_corosync', () => {
+  test('move to Lampfield and back, with a warning while both run', async (t) => {
+    t.skip(!hasCorosync(), corosyncRequirement)
+    const servers = await startPbxServers(t, [plain, plain])
+    const [writer, reader] = servers as [PbxServer, PbxServer]
+    const expectShared = async (state: string, messages: number): Promise<void> => {
+      await writer.console(`devstate change Custom:lamp ${state}`)
+      await writer.run(notifyMailbox(messages, 0))
+      await expect.poll(() => reader.device('Custom:lamp')).toBe(state)
+      await expect
+        .poll(() => reader.device('MWI:100@default'))
+        .toBe(messages > 0 ? 'INUSE' : 'NOT_INUSE')
+    }
+    const status = (server: PbxServer): Promise<string> =>
+      server.run('lampfield status; echo "exit $?"')
+
+    await startCorosync(servers)
+    await expectShared('BUSY', 1)
+
+    // The administrator overlooks the warning, and runs both.
+    const warning = /warning: .*"noload => res_corosync.so"/
+    expect(await dryRun(writer)).toMatch(warning)
+    expect(await setUp(writer)).toMatch(warning)
+    expect(await status(writer)).toMatch(/maintenance: .*res_corosync[^]*exit 1$/)
+
+    for (const server of servers) {
+      await server.run(
+        "sed -i '/^\\[modules\\]/a noload => res_corosync.so' /etc/asterisk/modules.conf",
+      )
+      await restartAsterisk(server)
+      expect(await setUp(server)).not.toContain('warning')
+    }
+    await expect.poll(() => status(writer)).toMatch(/exit 0$/)
+    await expectShared('NOT_INUSE', 0)
+    await expectShared('BUSY', 2)
+
+    for (const server of servers) {
+      await server.run('lampfield asterisk setup --undo')
+      await server.run("sed -i '/^noload => res_corosync.so/d' /etc/asterisk/modules.conf")
+      await restartAsterisk(server)
+    }
+    await expectShared('RINGING', 0)
+  })
+
+  test('get no warning if the module runs without sharing states', async (t) => {
+    t.skip(!hasCorosync(), corosyncRequirement)
+    const [server] = (await startPbxServers(t, [plain])) as [PbxServer]
+    await startCorosync([server])
+    await server.write('/etc/asterisk/res_corosync.conf', '[general]\n')
+    await restartAsterisk(server)
+
+    expect(await server.console('module show like res_corosync')).toMatch(/\d +Running/)
+    expect(await dryRun(server)).not.toContain('warning')
   })
 })
