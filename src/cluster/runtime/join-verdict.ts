@@ -25,11 +25,12 @@ export interface Source {
 
 export interface JoinFacts<Of extends Source = Source> {
   readonly sources: readonly Of[]
-  /** Whether the disk has the values that the cluster had at the end of the last run. */
-  readonly isRestored: boolean
   /** The furthest that any sync has got: with a node that has joined, or with a `starting` one. */
   readonly syncedWith: 'joined' | 'starting' | 'none'
-  /** `retrying` lasts until each configured address has had the time of the slowest link. */
+  /**
+   * `retrying` lasts until each configured address has had the time of the slowest link. A node
+   * that has restored its values from disk stops waiting for retries sooner.
+   */
   readonly seeds: 'dialling' | 'retrying' | 'tried'
   /** Whether a far server of the last run is missing, and is still within its timeout. */
   readonly missesFarServer: boolean
@@ -76,8 +77,8 @@ const mayBringValues = ({ link, stage }: Source): boolean =>
   link === 'connected' && stage !== 'searching'
 
 /** The less a node has, the longer it waits for an address that has not answered. */
-function awaitsSeed({ seeds, syncedWith, isRestored }: JoinFacts): boolean {
-  if (syncedWith === 'none') return isRestored ? seeds === 'dialling' : seeds !== 'tried'
+function awaitsSeed({ seeds, syncedWith }: JoinFacts): boolean {
+  if (syncedWith === 'none') return seeds !== 'tried'
   return syncedWith === 'starting' && seeds === 'dialling'
 }
 

@@ -167,7 +167,6 @@ export class Readiness {
 
     return {
       sources: members.map((member) => sourceOf(member, known)),
-      isRestored: store.isRestored,
       syncedWith: client.syncedWith,
       seeds: this.#seedProgress(ignoredPeers),
       missesFarServer: Object.entries(store.far).some(
@@ -180,10 +179,13 @@ export class Readiness {
   }
 
   #seedProgress(ignoredPeers: readonly string[]): JoinFacts['seeds'] {
-    const { memberlist, seeds } = this.parts
+    const { memberlist, seeds, store, clock } = this.parts
     const connected = [memberlist.self, ...memberlist.neighbours()].map(({ peer }) => peer)
     if (seeds.isInFirstDial([...connected, ...ignoredPeers])) return 'dialling'
-    return seeds.isConnecting ? 'retrying' : 'tried'
+
+    // The network can come up seconds after the node, so even restored values wait for a retry.
+    const canUseDisk = store.isRestored && clock.now() >= this.#startedAt + handshakeMs
+    return seeds.isConnecting && !canUseDisk ? 'retrying' : 'tried'
   }
 
   /** The states of the other members do not arrive, however long this node waits. */

@@ -122,6 +122,45 @@ describe('invariant 19: servers of a branch that restart with their disks', () =
   )
 })
 
+describe('invariant 19: a server that restarts with its disk', () => {
+  async function stopBranch() {
+    const cluster = await startOffice()
+    const line = cluster.hub.line(['server3'], { roundTripMs: 80, nat: true })
+    const [branch] = await cluster.add(1, { channels, peers: ['server1'] })
+    await cluster.pass(5000)
+    // Without a far server in its last run, only the configured peer makes the branch wait.
+    line.isOut = true
+    await cluster.pass(60_000)
+    await branch!.stop()
+    await cluster.servers[0]!.node.set(db, 'site/mode', 'holiday')
+    return { cluster, line, branch: branch! }
+  }
+
+  test('waits for a network that comes up 4 s later', async () => {
+    const { cluster, line, branch } = await stopBranch()
+    cluster.clock.after(4000, () => (line.isOut = false))
+    await branch.start()
+    await cluster.waitFor(() => branch.node.readiness.isReadable)
+    expect(branch.node.get(db, 'site/mode')).toBe('holiday')
+  })
+
+  test('waits for a handshake on a WAN link that is delayed by 2 s', async () => {
+    const { cluster, line, branch } = await stopBranch()
+    line.isOut = false
+    line.delayMs = 2000
+    await branch.start()
+    await cluster.waitFor(() => branch.node.readiness.isReadable, 60_000)
+    expect(branch.node.get(db, 'site/mode')).toBe('holiday')
+  })
+
+  test('is ready within 6 s if its peer stays unreachable', async () => {
+    const { cluster, branch } = await stopBranch()
+    await branch.start()
+    await cluster.waitFor(() => branch.node.hasJoined(), 6000)
+    expect(branch.node.get(db, 'site/mode')).toBe('day')
+  })
+})
+
 describe('all servers start at once', () => {
   test.for([
     ['start-new lan idle peer-frozen', 6000],

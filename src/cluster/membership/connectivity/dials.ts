@@ -29,8 +29,8 @@ export interface Dial {
 
 interface Progress {
   readonly beganAt: number
-  /** How long its address took to respond. 0 until then. */
-  roundTripMs: number
+  /** How long its address took to respond. Undefined until then. */
+  roundTripMs: number | undefined
 }
 
 export class Dials {
@@ -69,11 +69,15 @@ export class Dials {
     )
   }
 
-  /** Whether a seed has responded so slowly that its handshake cannot be expected to be over yet. */
-  isSlowHandshake(seedAddress: string): boolean {
+  /**
+   * Whether a seed has responded, and its handshake can still be expected to complete. A handshake
+   * gets `minMs` from the start of its dial, and more on a slow link.
+   */
+  expectsHandshake(seedAddress: string, minMs: number): boolean {
     return this.#ofSeed(seedAddress).some(
       ([, { beganAt, roundTripMs }]) =>
-        this.clock.now() < beganAt + handshakeTripsMax * roundTripMs,
+        roundTripMs !== undefined &&
+        this.clock.now() < beganAt + Math.max(minMs, handshakeTripsMax * roundTripMs),
     )
   }
 
@@ -85,7 +89,7 @@ export class Dials {
 
   /** Resolves with the peer that is connected then. */
   async run(dial: Dial, now: number): Promise<string | undefined> {
-    const progress = { beganAt: now, roundTripMs: 0 }
+    const progress: Progress = { beganAt: now, roundTripMs: undefined }
     this.#underWay.set(dial, progress)
     const connected = await this.network.dial(dial.addresses, dial.peer, dial.responseMs, () => {
       progress.roundTripMs = this.clock.now() - now

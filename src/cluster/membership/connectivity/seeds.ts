@@ -75,16 +75,15 @@ export class Seeds {
   }
 
   /**
-   * Whether the first dial of a configured server is under way, or has reached one that is not
-   * among these neighbours yet. Unlike `isConnecting`, it is soon false for a dead address, a
-   * frozen node or a silent name server.
+   * Whether the first dial of a configured server is under way, or any dial has reached a server
+   * that is not among these neighbours yet. Unlike `isConnecting`, it is soon false for a dead
+   * address, a frozen node or a silent name server.
    */
   isInFirstDial(neighbours: readonly string[]): boolean {
     const isOpening = ({ address, peer, failures, addedAt, opensUntil }: Seed): boolean => {
       if (peer !== undefined) return !neighbours.includes(peer) && this.clock.now() < opensUntil
-      const isInTime =
-        this.clock.now() < addedAt + handshakeMs || this.dials.isSlowHandshake(address)
-      return failures === 0 && isInTime
+      const isFirst = failures === 0 && this.clock.now() < addedAt + handshakeMs
+      return isFirst || this.dials.expectsHandshake(address, handshakeMs)
     }
     const isNew = ({ givenAt }: Name): boolean => this.clock.now() < givenAt + answerMs
     return this.#unresolved().some(isNew) || this.#hasConfigured(isOpening)
