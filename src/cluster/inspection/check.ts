@@ -4,6 +4,7 @@ import type { EntityId } from '../../model/entity-id.ts'
 import { pause } from '../environment.ts'
 import { isStandby, placeOf, type DescribedMember, type Member } from '../membership/member.ts'
 import { limits } from '../network/limits.ts'
+import { lengthIn } from '../replication/sync/client.ts'
 import type { CheckedMember, CheckReport } from '../views.ts'
 import { absencesOf } from './absences.ts'
 import { alarmSymptomsOf } from './alarms.ts'
@@ -33,7 +34,10 @@ interface Checked extends Outcome {
 
 export interface Comparison {
   readonly report: CheckReport
-  /** Whether all reachable members have the same feeds and registers, whatever they show. */
+  /**
+   * Whether all reachable members have the same feeds and registers, whatever they show, as far as
+   * their entry limits allow.
+   */
   readonly isReplicated: boolean
 }
 
@@ -71,7 +75,17 @@ export async function check(node: Inspected, signal: AbortSignal | undefined): P
     alarms: sentencesOf([...alarms, ...joining]),
   }
   const differing = compared.filter(({ verdict }) => verdict === 'differs')
-  return { report, isReplicated: differing.every((each) => each.findings.every(isOfShownState)) }
+  return { report, isReplicated: differing.every((each) => isPermanent(node, each.findings)) }
+}
+
+/** Whether waiting cannot resolve the differences with a member. */
+function isPermanent({ memberlist }: Inspected, findings: readonly Finding[]): boolean {
+  if (findings.some(({ kind }) => kind === 'over-limit')) return true
+
+  const ignoresFeed = memberlist.live().some(({ feed }) => feed.isIgnored)
+  const isOfIgnoredFeed = ({ kind }: Finding): boolean =>
+    ignoresFeed && ['unknown-servers', 'inactive-here', 'lasting-values'].includes(kind)
+  return findings.every((finding) => isOfShownState(finding) || isOfIgnoredFeed(finding))
 }
 
 async function waitForJoin(
@@ -116,11 +130,17 @@ async function lookRepeatedly(
 
     const hasLookedEnough = look >= looks.count
     const inquiry = states.inquiry({ withValues: look >= looks.count - 1 })
+    const claimedLength = node.server.claimedLengthOf(member)
     const result = await node.client.sync(member.peer, 'check', inquiry)
 
     if (result.kind === 'completed') {
       const lacking = replicas.take(result.header)
       const findings = [...lacking, ...states.take(inquiry, result.header.shown ?? [])]
+
+      // A member that is still fetching this node's feed has no copy either, but never claimed one.
+      const hasNoCopy = lengthIn(result.header, node.memberlist.self.peer) === 0
+      const isInactive = lacking.some(({ kind }) => kind === 'inactive-there')
+      if (claimedLength > 0 && hasNoCopy && isInactive) findings.push({ kind: 'over-limit' })
 
       const areEqual = lacking.length === 0 && !replicas.differs && !states.differs
       // The sync itself would have brought an unknown server.

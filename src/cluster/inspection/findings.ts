@@ -11,6 +11,8 @@ export type Finding =
   | { readonly kind: 'only-found' }
   | { readonly kind: 'no-answer'; readonly error: string }
   | { readonly kind: 'inactive-there'; readonly server: string }
+  /** The server discards the feed of this node, which exceeds its entry limit. */
+  | { readonly kind: 'over-limit' }
   | { readonly kind: 'inactive-here'; readonly server: string }
   | { readonly kind: 'behind-there'; readonly server: string; readonly updates: number }
   | { readonly kind: 'behind-here'; readonly server: string; readonly updates: number }
@@ -53,6 +55,8 @@ export function describeFinding(finding: Finding): string {
       return `it does not answer this node: ${finding.error}`
     case 'inactive-there':
       return `it ignores the states of ${finding.server}`
+    case 'over-limit':
+      return 'this node has more entries than it accepts. Raise entries_max to the same value on all servers'
     case 'inactive-here':
       return `it uses the states of ${finding.server}, and this node does not`
     case 'behind-there':

@@ -9,6 +9,7 @@ import type { EntryLimit } from '../replication/entry-limit.ts'
 import type { LastingValues } from '../replication/lasting/lasting-values.ts'
 import type { Replica } from '../replication/replica.ts'
 import type { SyncClient } from '../replication/sync/client.ts'
+import type { SyncServer } from '../replication/sync/server.ts'
 import type { NodeStore } from '../storage/node-store.ts'
 import type { Telemetry } from '../telemetry.ts'
 
@@ -27,4 +28,5 @@ export interface Inspected {
   readonly store: Pick<NodeStore, 'refusal' | 'loss' | 'keepsLastingValues'>
   /** A check and a measurement ask the neighbours with ordinary syncs. */
   readonly client: Pick<SyncClient, 'sync'>
+  readonly server: Pick<SyncServer, 'claimedLengthOf'>
 }

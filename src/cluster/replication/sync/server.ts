@@ -5,14 +5,13 @@ import type { EventSink } from '../../event-queue.ts'
 import { compress } from '../../feed/codec.ts'
 import { PassedOn, SyncRequest, SyncResponse, type Stage } from '../../feed/messages.ts'
 import { isLive } from '../../membership/liveness/health.ts'
-import type { OtherMember } from '../../membership/member.ts'
+import type { Member, OtherMember } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
 import type { ReplicationEvent } from '../events.ts'
 import type { Gossip } from '../gossip.ts'
 import type { Receiver } from '../receiver.ts'
 import type { DigestExchange } from './compat-0.4.ts'
 import { joinParts, type LastingAnswer, type LastingExchange } from './lasting-exchange.ts'
-import type { Receipts } from './receipts.ts'
 import { answerInquiry } from './state-inquiry.ts'
 
 export interface ServerParts {
@@ -22,7 +21,6 @@ export interface ServerParts {
   readonly states: ReadonlyMap<string, ClusterState>
   readonly exchange: LastingExchange
   readonly digests: DigestExchange
-  readonly receipts: Receipts
   readonly clock: Clock
   readonly events: EventSink<ReplicationEvent>
 }
@@ -39,11 +37,21 @@ interface Sync {
 }
 
 export class SyncServer {
+  readonly #claimedLengths = new WeakMap<Member, number>()
+
   constructor(private readonly parts: ServerParts) {}
+
+  /**
+   * How much of this node's feed a member claimed to have in its last request. This is not an
+   * acknowledgement: a member that ignores a feed claims all of it, so that it is not sent.
+   */
+  claimedLengthOf(member: Member): number {
+    return this.#claimedLengths.get(member) ?? 0
+  }
 
   /** Takes a request. Each part of the response is made when the network is ready to send it. */
   respond(peer: string, data: Uint8Array, stage: Stage): Iterable<Uint8Array> {
-    const { memberlist, receiver, receipts } = this.parts
+    const { memberlist, receiver } = this.parts
     const request = SyncRequest.decode(data)
     const asker = memberlist.getOrAdd(peer)
     if (request.heartbeat.peer === peer) {
@@ -51,7 +59,7 @@ export class SyncServer {
     }
 
     const lengths = new Map(request.versions.map((each) => [each.peer, each.length]))
-    receipts.onLength(asker, lengths.get(memberlist.self.peer) ?? 0, receipts.mark)
+    this.#claimedLengths.set(asker, lengths.get(memberlist.self.peer) ?? 0)
 
     const passedOn = memberlist.others().filter((member) => member !== asker && canPassOn(member))
     const sync = { asker, request, lengths, passedOn, stage }
