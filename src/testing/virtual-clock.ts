@@ -82,7 +82,8 @@ export class VirtualClock implements Clock {
       await promisesSettled()
       afterEach?.()
     }
-    this.#nowMs = endMs
+    // An overlapping call can have advanced further.
+    this.#nowMs = Math.max(this.#nowMs, endMs)
   }
 
   #removeFirst(): void {

@@ -1,7 +1,7 @@
 /** Whole clusters in one process: real nodes on virtual servers. */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../cluster/environment.ts'
 import type { Identity } from '../cluster/network/identity.ts'
 import { createNode, type Node, type StartOptions } from '../cluster/node.ts'
@@ -32,9 +32,9 @@ export const entityIdOf = (number: number): string =>
 
 /**
  * A cluster in one process and in virtual time: real nodes on a virtual network. Time passes only
- * when the test advances it, and costs only the work that the nodes do meanwhile: an idle hour of
- * two nodes takes about 3 seconds. Servers are named `server1`, `server2` and so on. The same seed
- * gives the same run.
+ * when the test advances it or awaits `stop` or `drain` of a node, and costs only the work that the
+ * nodes do meanwhile: an idle hour of two nodes takes about 3 seconds. Servers are named `server1`,
+ * `server2` and so on. The same seed gives the same run.
  *
  * @example
  * ```ts
@@ -143,6 +143,44 @@ async function awaitRealWork<Result>(promise: Promise<Result>): Promise<Result> 
   }
 }
 
+/**
+ * Advances the clock while a call is pending, unless the test does so itself. A test that advances
+ * the clock never yields to the event loop, so the clock stands still between two turns only if
+ * nothing drives it.
+ */
+function advanceWhilePending(clock: VirtualClock, call: Promise<void>): Promise<void> {
+  let isPending = true
+  const advance = async (): Promise<void> => {
+    const endMs = clock.now() + callMaxMs
+    while (clock.now() < endMs) {
+      const beforeMs = clock.now()
+      await setImmediate()
+      if (!isPending) return
+      if (clock.now() === beforeMs) await clock.advance(1)
+    }
+  }
+
+  void advance()
+  return call.finally(() => (isPending = false))
+}
+
+/** `stop` and `drain` wait for other nodes. This lets a test await them without `letRun`. */
+function makeAwaitable(node: Node, network: VirtualNetwork): void {
+  const { clock } = network.lan
+  const stop = node.stop.bind(node)
+  const drain = node.drain.bind(node)
+
+  node.drain = () => advanceWhilePending(clock, drain())
+  node.stop = (options) => {
+    // Without timers, a node would wait for acknowledgements for ever.
+    const given = typeof options === 'object' ? options : {}
+    return advanceWhilePending(
+      clock,
+      stop(network.runsTimers ? options : { handOverMs: 0, ...given }),
+    )
+  }
+}
+
 /** A server of a virtual cluster. Its disk and its clock remain when its node stops or crashes. */
 export class VirtualServer {
   /** What the node keeps. Clear it for a lost disk, or copy it to another server. */
@@ -197,7 +235,7 @@ export class VirtualServer {
   #createNode(): Node {
     const network = new VirtualNetwork(this.cluster.hub, this.name)
     this.network = network
-    return this.release({
+    const node = this.release({
       name: this.name,
       clock: network.clock(this),
       network: () => network,
@@ -208,6 +246,8 @@ export class VirtualServer {
       ...this.options,
       log: this.#log(),
     })
+    makeAwaitable(node, network)
+    return node
   }
 
   #log(): Log {

@@ -3,6 +3,45 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { VirtualCluster } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
 
+async function startWriter() {
+  const cluster = new VirtualCluster({ seed: 1 })
+  const [writer, reader] = await cluster.add(2, { channels: ['shared_db'] })
+  await cluster.settle()
+  await writer!.node.set('shared_db', 'site/mode', 'night')
+  return { cluster, writer: writer!, reader: reader! }
+}
+
+describe('a call without letRun', () => {
+  test('drain finishes', async () => {
+    const { writer, reader } = await startWriter()
+    for (let number = 1; number <= 1500; number += 1) {
+      await writer.node.set('shared_db', `cidname/${number}`, 'Ann')
+      if (number % 500 === 0) await writer.node.drain()
+    }
+    expect(reader.node.get('shared_db', 'cidname/1000')).toBe('Ann')
+  })
+
+  test('stop finishes on several nodes at once, and then the clock stands still', async () => {
+    const { cluster, writer, reader } = await startWriter()
+    await reader.node.set('shared_db', 'site/door', 'open')
+    await Promise.all([writer.node.stop(), reader.node.stop()])
+
+    await sleep(1)
+    const stoppedAt = cluster.clock.now()
+    await sleep(10)
+    expect([writer.node.status, cluster.clock.now()]).toEqual(['stopped', stoppedAt])
+  })
+
+  test.for(['killed', 'suspended'])('stop finishes on a node that is %s', async (state) => {
+    const { cluster, writer } = await startWriter()
+    if (state === 'killed') writer.kill()
+    else cluster.hub.pause(writer.name)
+
+    await writer.node.stop()
+    expect(writer.node.status).toBe('stopped')
+  })
+})
+
 describe('a virtual cluster', () => {
   test('waitFor advances time only until the condition holds', async () => {
     const cluster = new VirtualCluster({ seed: 1 })
