@@ -15,9 +15,15 @@ export interface Clock {
    * Calls once after `delayMs`. With 0 it calls when the current turn of the event loop is over.
    */
   after(delayMs: number, task: () => void): Cancel
-  /** @internal A virtual clock calls this soon, unless its test lets time pass. */
+  /**
+   * @internal
+   * @deprecated Nodes no longer call it.
+   */
   ifStandsStill?(task: () => void): void
 }
+
+/** The longest delay of a timer, almost 25 days. Node.js replaces a longer delay with 1 ms. */
+export const delayMaxMs: number = 2 ** 31 - 1
 
 /** The time of this machine. */
 export const systemClock: Clock = {
@@ -29,7 +35,7 @@ export const systemClock: Clock = {
       const turn = setImmediate(task)
       return () => clearImmediate(turn)
     }
-    const timer = setTimeout(task, delayMs)
+    const timer = setTimeout(task, Math.min(delayMs, delayMaxMs))
     return () => clearTimeout(timer)
   },
 }

@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { fstatSync, realpathSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
-import type { Log, LogLevel } from '../../cluster/environment.ts'
+import { delayMaxMs, type Log, type LogLevel } from '../../cluster/environment.ts'
 
 /**
  * Tells systemd that this process is `READY=1`, or still alive with `WATCHDOG=1`. Node.js has no
@@ -44,7 +44,7 @@ export async function delayRestart(): Promise<void> {
 /** Milliseconds between two signs of life that systemd asks for. Undefined: none are needed. */
 export function watchdogMs(): number | undefined {
   const limit = Number(process.env['WATCHDOG_USEC'] ?? 0)
-  return limit > 0 ? limit / 2000 : undefined
+  return limit > 0 ? Math.min(limit / 2000, delayMaxMs) : undefined
 }
 
 /**

@@ -94,13 +94,20 @@ export class Reporter {
 
   /** Warns of lasting writes that a stop could not hand over. */
   reportStranded(count: number): void {
-    const { settings, store } = this.node
+    const { settings, store, readiness } = this.node
     if (count === 0) return
 
     const writes = count === 1 ? '1 write' : `${count} writes`
     const message = `this node stops with ${writes} that no other node has confirmed`
-    if (store.keepsLastingValues) settings.log.warn(`${message}: its next start will send them`)
-    else settings.log.warn(`${message}: they may be lost`, { lostWrites: count })
+    if (store.keepsLastingValues) {
+      settings.log.warn(`${message}: its next start will send them`)
+      return
+    }
+
+    const remedy = readiness.hasJoined
+      ? ''
+      : '. It had not joined a cluster yet: await settled() before stop()'
+    settings.log.warn(`${message}: they may be lost${remedy}`, { lostWrites: count })
   }
 
   /** Call it once for each heartbeat. */

@@ -33,7 +33,7 @@ export interface DrainParts {
   readonly detector: Pick<FailureDetector, 'farMembers'>
   readonly gossip: Pick<Gossip, 'commitAll' | 'wanBytes'>
   readonly client: Pick<SyncClient, 'syncFeeds'>
-  readonly network: Pick<Network, 'greet' | 'isUnlimited'>
+  readonly network: Pick<Network, 'greet'>
   readonly clock: Clock
 }
 
@@ -104,8 +104,6 @@ export class Drain {
   /** Waits only for the ping of the last call, so that on a LAN both nodes work at the same time. */
   async #waitForNear(member: Member, over: AbortSignal): Promise<void> {
     const { network, clock } = this.parts
-    if (network.isUnlimited?.(member.peer) === true) return
-
     while (this.#pingedAt.has(member) && !over.aborted) await pause(clock, pauseMs.near, over)
     if (network.greet === undefined || !member.isConnected) return
 

@@ -4,29 +4,39 @@
  * stays until others confirm that they have fetched it.
  */
 import { setMaxListeners } from 'node:events'
-import { pause, settledOrAborted, type Cancel, type Clock } from '../../environment.ts'
+import {
+  delayMaxMs,
+  every,
+  pause,
+  settledOrAborted,
+  type Cancel,
+  type Clock,
+} from '../../environment.ts'
 import type { Seeds } from '../../membership/connectivity/seeds.ts'
 import { isLive } from '../../membership/liveness/health.ts'
 import type { Member } from '../../membership/member.ts'
 import type { Memberlist } from '../../membership/memberlist.ts'
-import type { Network } from '../../network/network.ts'
 import type { Gossip } from '../gossip.ts'
-import { hasCaughtUp, type SyncClient } from './client.ts'
+import type { LastingValues } from '../lasting/lasting-values.ts'
+import { ChecksumHistory } from './checksum-history.ts'
+import { lengthIn, type SyncClient } from './client.ts'
 import type { Receipts } from './receipts.ts'
 
 /** A neighbour gets this time to fetch what it lacks, before it is asked again. */
 const pauseMs = 50
 
-/** How often the confirmations are counted. */
+/** How often the confirmations are counted, and the checksums are sampled. */
 const lookMs = 5
 
 export interface HandOverParts {
   readonly memberlist: Memberlist
   readonly seeds: Pick<Seeds, 'all' | 'isInFirstDial'>
-  readonly gossip: Pick<Gossip, 'commitAll' | 'hasAnnounced'>
+  readonly gossip: Pick<Gossip, 'commitAll'>
+  readonly lasting: Pick<LastingValues, 'registers'>
   readonly client: Pick<SyncClient, 'sync' | 'syncFeeds' | 'firstSyncAt'>
   readonly receipts: Receipts
-  readonly network: Pick<Network, 'isUnlimited'>
+  readonly readiness: { readonly hasJoined: boolean }
+  readonly settings: { readonly mdns?: boolean }
   readonly clock: Clock
 }
 
@@ -39,7 +49,7 @@ export class HandOver {
     private readonly parts: HandOverParts,
     maxMs: number,
   ) {
-    this.#cancelTimeout = parts.clock.after(maxMs, () => this.#over.abort())
+    this.#cancelTimeout = parts.clock.after(Math.min(maxMs, delayMaxMs), () => this.#over.abort())
     // Node.js would warn the application when many neighbours are awaited.
     setMaxListeners(0, this.#over.signal)
   }
@@ -58,7 +68,7 @@ export class HandOver {
 
   /** How many writes of this run no other node has confirmed, although there should be one. */
   get strandedCount(): number {
-    const { memberlist, seeds, receipts } = this.parts
+    const { memberlist, seeds, receipts, readiness, settings } = this.parts
     const others = memberlist.others()
     if (others.some((member) => this.#hasWrites(member))) return 0
 
@@ -66,25 +76,34 @@ export class HandOver {
     const isTemporary = ({ description }: Member): boolean => description?.isTemporary !== false
     if (isTemporary(memberlist.self) && !others.every(isTemporary)) return receipts.unconfirmedCount
 
+    // A node cannot know that it is alone until discovery has had its time.
+    const isDiscovering = settings.mdns !== false && !readiness.hasJoined
     const isLast =
       others.length === 0
-        ? seeds.all.every(({ peer }) => peer === memberlist.self.peer)
+        ? !isDiscovering && seeds.all.every(({ peer }) => peer === memberlist.self.peer)
         : others.every(({ status }) => status === 'left')
     return isLast ? 0 : receipts.unconfirmedCount
   }
 
-  /** Resolves when each neighbour has all lasting values of this node, also those of others. */
+  /** Resolves when each neighbour has the lasting values that this node has now, whoever wrote them. */
   async passOnValues(): Promise<void> {
-    const transfers = this.parts.memberlist.neighbours().map((member) => this.#passOnTo(member))
+    const { memberlist, gossip, lasting, clock } = this.parts
+    gossip.commitAll()
+    const { length } = memberlist.self.feed
+    const history = new ChecksumHistory(lasting.registers)
+    const cancelSampling = every(clock, lookMs, () => history.sample())
+
+    const transfers = memberlist
+      .neighbours()
+      .map((member) => this.#passOnTo(member, length, history))
     await settledOrAborted(transfers, this.#over.signal)
+    cancelSampling()
   }
 
   /** Resolves when this node owes no more writes. */
   async passOnWrites(): Promise<void> {
     const { memberlist, clock } = this.parts
     const asking = new Set<Member>()
-    // A test can await a stop without letting time pass. No receipt would ever arrive.
-    clock.ifStandsStill?.(() => this.#over.abort())
 
     while (this.owesWrites && !this.#over.signal.aborted) {
       for (const member of memberlist.neighbours()) {
@@ -110,13 +129,8 @@ export class HandOver {
     this.#over.abort()
   }
 
-  /** A simulated LAN delivers what is published. So a stop there needs no virtual time. */
   #hasWrites(member: Member): boolean {
-    const { receipts, gossip, network } = this.parts
-    if (receipts.hasConfirmedAll(member)) return true
-
-    const isSimulated = network.isUnlimited?.(member.peer) === true
-    return isSimulated && member.status === 'alive' && !gossip.hasAnnounced
+    return this.parts.receipts.hasConfirmedAll(member)
   }
 
   /** A member can reconnect, and a node that has just started can still be dialling. */
@@ -136,15 +150,16 @@ export class HandOver {
     await pause(clock, pauseMs, this.#over.signal)
   }
 
-  async #passOnTo(member: Member): Promise<void> {
+  async #passOnTo(member: Member, feedLength: number, history: ChecksumHistory): Promise<void> {
     const { memberlist, client, clock } = this.parts
-    const own = memberlist.self.feed
 
     while (!this.#over.signal.aborted && member.isConnected && member.status === 'alive') {
       const result = await client.sync(member.peer, 'hand-over')
       if (result.kind === 'completed') {
         const { header } = result
-        if (hasCaughtUp(header, own) && header.differs !== true) return
+        history.recordResponse(member, header)
+        const hasFeed = lengthIn(header, memberlist.self.peer) >= feedLength
+        if (hasFeed && history.isMatchedBy(member)) return
       }
       await pause(clock, pauseMs, this.#over.signal)
     }

@@ -1,8 +1,8 @@
 /** Writes that were acknowledged take effect on all servers. */
-import type { NodeOptions } from 'lampfield'
+import type { NodeOptions, StopOptions } from 'lampfield'
 import { VirtualCluster, type VirtualServer } from 'lampfield/testing'
 import { describe, expect, test } from 'vitest'
-import { silentLog } from '../../../../src/cluster/environment.ts'
+import { every, silentLog } from '../../../../src/cluster/environment.ts'
 import { allAlive } from '../../../support/virtual-wait.ts'
 
 const db = 'shared_db'
@@ -41,9 +41,9 @@ async function write({ node }: VirtualServer, count: number, signal?: AbortSigna
   }
 }
 
-async function stopMs(server: VirtualServer): Promise<number> {
+async function stopMs(server: VirtualServer, options?: StopOptions): Promise<number> {
   const beganAt = server.cluster.clock.now()
-  await server.stop()
+  await server.stop(options)
   return server.cluster.clock.now() - beganAt
 }
 
@@ -112,11 +112,35 @@ describe('invariant 8: a clean stop with default options', () => {
     expect(warnings.join()).toContain('stops with 3 writes')
   })
 
-  test('resolves behind a WAN link in a test that lets no time pass', async () => {
-    const { branch } = await startSites()
-    await write(branch, 1)
+  test('delivers across a WAN link in a test that does not advance the clock', async () => {
+    const { office, branch } = await startSites()
+    await write(branch, 1000)
     await branch.node.stop()
-    expect(branch.node.status).toBe('stopped')
+    expect([branch.node.status, sizeOn(office)]).toEqual(['stopped', 1000])
+  })
+
+  test('repeats a write that gossip has lost on a LAN', async () => {
+    const { cluster, office } = await startSites()
+    const { job, warnings } = await startJob(cluster)
+    await cluster.letRun(job.node.settled())
+
+    cluster.hub.loss = 1
+    await write(job, 1)
+    await cluster.pass(50)
+    cluster.hub.loss = 0
+    await job.stop()
+    expect([sizeOn(office), warnings]).toEqual([1, []])
+  })
+
+  test('warns at once if discovery has not found a server yet', async () => {
+    const { cluster } = await startSites()
+    // No multicast response reaches the job.
+    cluster.hub.line(['server3'])
+    const { job, warnings } = await startJob(cluster)
+
+    await write(job, 1)
+    expect(await stopMs(job)).toBeLessThan(3)
+    expect(warnings).toEqual([expect.stringMatching(/1 write .* await settled\(\) before stop/)])
   })
 
   test('does not wait for a frozen server if another one has the values', async () => {
@@ -140,9 +164,78 @@ describe('invariant 8: a clean stop with default options', () => {
 
   test('takes no time and does not warn on the only node', async () => {
     const { job, warnings } = await startJob(new VirtualCluster({ seed: 1 }))
+    await job.cluster.letRun(job.node.settled())
     await write(job, 10)
     expect(await stopMs(job)).toBeLessThan(3)
     expect(warnings).toEqual([])
+  })
+})
+
+describe('a job with more entries than the server accepts', () => {
+  async function startOversizedJob() {
+    const cluster = new VirtualCluster({ seed: 1 })
+    cluster.hub.line(['server2'])
+    const [server] = await cluster.add(1, { channels, entriesMax: 100 })
+    const { job, warnings } = await startJob(cluster, { peers: ['server1'] })
+    await cluster.letRun(job.node.settled())
+    await write(job, 1000)
+    return { cluster, server: server!, job, warnings }
+  }
+
+  test('warns when it stops', async () => {
+    const { job, warnings } = await startOversizedJob()
+    await job.stop()
+    expect(warnings).toEqual([expect.stringMatching(/stops with \d+ writes .* may be lost/)])
+  })
+
+  test('gets a report of the difference from settled', async () => {
+    const { cluster, job } = await startOversizedJob()
+    const { agreed, members } = await cluster.letRun(job.node.settled())
+    expect(agreed).toBe(false)
+    expect(members[0]!.findings).toContainEqual(expect.stringContaining('Raise entries_max'))
+  })
+
+  test('does not block settled on that server', async () => {
+    const { cluster, server } = await startOversizedJob()
+    await cluster.add(1, { channels })
+    await cluster.pass(5000)
+    const { alarms } = await cluster.letRun(server.node.settled())
+    expect(alarms).toContainEqual(expect.stringContaining('are ignored'))
+  })
+})
+
+describe('a stop with handOverMs', () => {
+  test.for([
+    ['new keys', (number: number) => `calls/${number}`],
+    ['one key', () => 'calls/last'],
+  ] as const)('does not wait for a far peer that keeps writing %s', async ([, keyOf]) => {
+    const { cluster, office, branch } = await startSites()
+    let count = 0
+    every(cluster.clock, 100, () => void branch.node.set(db, keyOf((count += 1)), String(count)))
+    await cluster.pass(1000)
+
+    expect(await stopMs(office, { handOverMs: 3000 })).toBeLessThan(1000)
+  })
+
+  test('waits for the values of a departed author while the peer keeps writing', async () => {
+    const { cluster, office, branch } = await startSites()
+    cluster.hub.partition(['server2'])
+    const { job } = await startJob(cluster)
+    cluster.hub.cut('server2', 'server3')
+    await write(job, 500)
+    await cluster.pass(1000)
+    await job.stop()
+    await cluster.pass(30_000)
+
+    let count = 0
+    every(cluster.clock, 100, () => void branch.node.set(db, 'calls/last', String((count += 1))))
+    cluster.hub.heal()
+    await cluster.waitFor(() => office.node.stats()['connections'] === 1, 60_000)
+    await cluster.waitFor(() => office.node.stats()['members_alive'] === 2)
+    expect(branch.node.list(db, 'cidname/*')).toHaveLength(0)
+
+    await office.stop({ handOverMs: 3000 })
+    expect(branch.node.list(db, 'cidname/*')).toHaveLength(500)
   })
 })
 
