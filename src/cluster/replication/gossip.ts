@@ -23,6 +23,13 @@ const burstChanges = 100
  */
 const messageMaxBytes = { near: 256 * 1024, far: 16 * 1024 }
 
+/**
+ * Once a backlog of changes has put this much into gossip, its remaining commits are published
+ * without their updates too. Gossipsub has no back-pressure: it aborts the stream to a neighbour
+ * whose 4 MB buffer is full, and all messages in that buffer are lost, including a goodbye.
+ */
+const backlogMaxBytes = 1024 * 1024
+
 type Phase =
   | { readonly kind: 'preparing' }
   | { readonly kind: 'publishing' }
@@ -41,12 +48,12 @@ export interface GossipParts {
 export class Gossip {
   /** About how many bytes the messages so far have put on the WAN link of each far member. */
   wanBytes = 0
-  /** Whether some commit was too large to be published with its updates. */
-  hasAnnounced = false
   readonly #own: OwnFeed
   readonly #pace = new Pace()
   #phase: Phase = { kind: 'preparing' }
   #isCommitDue = false
+  /** The size of the commits since the last one that left no changes waiting. */
+  #backlogBytes = 0
   /** Another node suspects this one, and the next message refutes that. */
   #isRefuting = false
   #cancelHeartbeat: Cancel = () => {}
@@ -171,8 +178,9 @@ export class Gossip {
     const isTooLargeForWan = whole.length > messageMaxBytes.far && detector.farMembers().length > 0
     this.wanBytes += isTooLargeForWan ? compress(whole).length : whole.length
 
-    const fits = !isTooLargeForWan && whole.length <= messageMaxBytes.near
-    this.hasAnnounced ||= !fits
+    const isTooLarge = isTooLargeForWan || whole.length > messageMaxBytes.near
+    const fits = !isTooLarge && this.#backlogBytes < backlogMaxBytes
+    this.#backlogBytes = this.#own.hasChanges ? this.#backlogBytes + whole.length : 0
     network.publish(
       fits ? whole : GossipMessage.encode({ ...gossip, first: gossip.length, updates: [] }),
     )
