@@ -2,10 +2,11 @@
 import type { BridgeStatus } from '../../asterisk/bridge.ts'
 import type { ControlClient } from '../../control/client/client.ts'
 import { ifNotFound } from '../../control/client/fallbacks.ts'
-import type { NodeInfo } from '../../control/schemas.ts'
+import type { Check, NodeInfo } from '../../control/schemas.ts'
 import { conditionKinds, sentencesOf, type Condition } from '../../model/condition.ts'
 import { wholeNumber } from '../configuration/settings.ts'
-import { paint, table } from '../terminal.ts'
+import { problemLine } from '../severity.ts'
+import { paint, table, type Output } from '../terminal.ts'
 import { query, type Call, type Command } from '../command.ts'
 
 export const healthCommands: readonly Command[] = [
@@ -13,46 +14,13 @@ export const healthCommands: readonly Command[] = [
     usage: 'check',
     summary: 'Compare states with all other servers',
     help: 'Compares the cluster state with all other servers. Exits with 1 if one of them differs, is dead or does not answer, or if there is an alarm.',
-    options: { '--others <number>': 'also exit with 1 unless this many other servers agree' },
-    examples: ['check --others 2'],
-    async request(call) {
-      const { client, options } = call
-      const { others = '0' } = options
-      const [report, node, bridge] = await Promise.all([
-        client.check(),
-        client.node(),
-        bridgeStatus(client),
-      ])
-      const wanted = wholeNumber(others, 0, 1000)
-      const agreeing = report.members.filter(({ verdict }) => verdict === 'agrees').length
-      const missing =
-        agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
-      // The report of a node up to release 0.7 lacks the problems of its Asterisk.
-      const faults = [...node.problems, ...missing]
-      const setup = await setupConditions(node, bridge, call)
-      return {
-        ...report,
-        notes: [...report.notes, ...sentencesOf(setup)],
-        agreed: report.agreed && faults.length === 0,
-        alarms: [...new Set([...report.alarms, ...faults])],
-      }
+    options: {
+      '--others <number>':
+        'also exit with 1 unless this many other servers agree, or are alive behind a relay',
     },
-    show: ({ agreed, members, alarms, notes }, output) =>
-      [
-        ...members.flatMap(({ name, entity, verdict, findings }) => [
-          `${name} (${entity}) ${paint(output, verdict)}`,
-          ...findings.map((finding) => `  ${finding}`),
-        ]),
-        // A check passes only if its one alarm is that this server may be the only one.
-        ...alarms.map((alarm) =>
-          agreed ? `note: ${alarm}` : paint(output, `alarm: ${alarm}`, 'red'),
-        ),
-        ...notes.map((note) => `note: ${note}`),
-        conclusionOf(
-          agreed,
-          members.map(({ verdict }) => verdict),
-        ),
-      ].join('\n'),
+    examples: ['check --others 2'],
+    request: runCheck,
+    show: checkText,
     isSuccess: ({ agreed }) => agreed,
   }),
   query({
@@ -132,11 +100,77 @@ export async function setupConditions(
   }))
 }
 
+/** The result of a check, and the conditions of the node, which give each problem its severity. */
+interface CheckResult extends Check {
+  readonly conditions: readonly Condition[]
+  /** The output of `--json` does not include the conditions. */
+  toJSON(): Check
+}
+
+async function runCheck(call: Call<{ readonly others?: string }>): Promise<CheckResult> {
+  const { client, options } = call
+  const report = await client.check()
+  // A check waits for a starting node, so the conditions are read after it.
+  const [node, bridge] = await Promise.all([client.node(), bridgeStatus(client)])
+
+  const wanted = wholeNumber(options.others ?? '0', 0, 1000)
+  const agreeing = await countAgreeing(report, client)
+  const missing = agreeing < wanted ? [`${wanted} other servers should agree, ${agreeing} did`] : []
+  // The report of a node up to release 0.7 lacks the problems of its Asterisk.
+  const faults = [...node.problems, ...missing]
+  const setup = await setupConditions(node, bridge, call)
+
+  const check = {
+    ...report,
+    notes: [...report.notes, ...sentencesOf(setup)],
+    agreed: report.agreed && faults.length === 0,
+    alarms: [...new Set([...report.alarms, ...faults])],
+  }
+  return { ...check, conditions: node.conditions ?? [], toJSON: () => check }
+}
+
+/** A live server behind a relay cannot be compared, but counts because its states arrive. */
+async function countAgreeing({ members }: Check, client: ControlClient): Promise<number> {
+  const agreeing = members.filter(({ verdict }) => verdict === 'agrees')
+  const unreachable = members.filter(({ verdict }) => verdict === 'unreachable')
+  if (unreachable.length === 0) return agreeing.length
+
+  const relayed = (await client.members()).filter(
+    ({ entity, name, status, connected }) =>
+      status === 'alive' &&
+      !connected &&
+      unreachable.some((checked) => checked.entity === entity && checked.name === name),
+  )
+  return agreeing.length + relayed.length
+}
+
+function checkText(result: CheckResult, output: Output): string {
+  const { agreed, members, alarms, notes, conditions } = result
+  return [
+    ...members.flatMap(({ name, entity, verdict, findings }) => [
+      `${name} (${entity}) ${paint(output, verdict)}`,
+      ...findings.map((finding) => `  ${finding}`),
+    ]),
+    // A check passes only if its one alarm is that this server may be the only one.
+    ...alarms.map((alarm) => (agreed ? `note: ${alarm}` : problemLine(output, alarm, conditions))),
+    ...notes.map((note) => `note: ${note}`),
+    conclusionOf(result),
+  ].join('\n')
+}
+
 /** The last line of a check. */
-function conclusionOf(agreed: boolean, verdicts: readonly string[]): string {
-  if (verdicts.length === 0) return 'no other server is known'
+function conclusionOf({ agreed, members, conditions }: CheckResult): string {
+  if (members.length === 0) {
+    const kinds = conditions.map(({ kind }) => kind)
+    if (kinds.includes('alone')) return 'no other server can be reached'
+    return kinds.includes('server-left') ? 'no other server is running' : 'no other server is known'
+  }
   if (!agreed) return 'not all is well'
-  return verdicts.includes('unreachable') ? 'all agree that this server can ask' : 'all agree'
+
+  const names = members.filter(({ verdict }) => verdict === 'unreachable').map(({ name }) => name)
+  if (names.length === 0) return 'all agree'
+  const subject = names.length === 1 ? `${names[0]} was` : `${names.length} servers were`
+  return `all agree, but ${subject} not compared directly`
 }
 
 function quantile(times: readonly number[], part: number): string {

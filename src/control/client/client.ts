@@ -210,7 +210,7 @@ export class ControlClient {
     this.#bulk({ method: 'DELETE', query: { family } }, onProgress)
 
   mailboxes = (): Promise<Mailbox[]> => this.#request('/mailboxes')
-  /** Undefined if no live server reports the mailbox. */
+  /** Undefined if no counts are known for the mailbox. */
   mailbox = (name: string): Promise<Mailbox | undefined> =>
     this.#request<Mailbox>(`/mailboxes/${pathOf(name)}`).catch(ifNotFound(undefined))
   setMailbox = (name: string, { newMessages, oldMessages }: MailboxCounts): Promise<void> =>

@@ -1,0 +1,209 @@
+/** What `check`, `status` and the web UI say about a node that is not simply healthy or broken. */
+import { mkdtempSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { PassThrough } from 'node:stream'
+import { setTimeout } from 'node:timers/promises'
+import { describe, expect, test, type TestContext } from 'vitest'
+import { printSuccess } from '../../../src/cli/setup/dialog.ts'
+import type { Plan } from '../../../src/cli/setup/plan/plan.ts'
+import { readCluster } from '../../../src/cli/setup/verify/cluster.ts'
+import { silentLog } from '../../../src/cluster/environment.ts'
+import { ControlClient } from '../../../src/control/client/client.ts'
+import { ControlServer } from '../../../src/control/server.ts'
+import { createNode } from '../../../src/index.ts'
+import type { Symptom } from '../../../src/model/condition.ts'
+import { VirtualCluster } from '../../../src/testing.ts'
+import { cli, startNode, type CliResult } from '../../support/cli.ts'
+import { freePort, makeDirectory } from '../../support/machine.ts'
+import { ServedNode } from '../../support/served-node.ts'
+import { until } from '../../support/wait.ts'
+
+const directory = makeDirectory()
+
+const ask = (dataDirectory: string, line: string): Promise<CliResult> =>
+  cli([...line.split(' '), '--data-dir', dataDirectory])
+
+describe('check', () => {
+  test('counts a relayed server for --others while it is alive', async (t) => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [, branch, otherBranch] = await cluster.add(3)
+    cluster.hub.cut('server2', 'server3')
+    await cluster.pass(15_000)
+
+    const dataDirectory = mkdtempSync(join(directory, 'branch-'))
+    const server = new ControlServer(branch!.node, {
+      dataDirectory,
+      version: '0.0.1',
+      entriesMax: 250_000,
+      log: silentLog,
+      settings: () => [],
+      hints: () => new Map(),
+      logLevel: { level: 'info' },
+    })
+    await server.start(undefined)
+    t.onTestFinished(() => server.stop())
+
+    // The command runs in real time, and the cluster in virtual time.
+    const check = async (others: number): Promise<CliResult> => {
+      const running = ask(dataDirectory, `check --others ${others}`)
+      for (;;) {
+        const result = await Promise.race([running, setTimeout(5)])
+        if (result !== undefined) return result
+        await cluster.pass(50)
+      }
+    }
+
+    expect(await check(2)).toMatchObject({
+      code: 0,
+      out: expect.stringMatching(/\nall agree, but server3 was not compared directly\n$/),
+    })
+    expect(await check(3)).toMatchObject({
+      code: 1,
+      out: expect.stringContaining('3 other servers should agree, 2 did'),
+    })
+
+    otherBranch!.kill({ power: true })
+    await cluster.pass(15_000)
+    expect(await check(2)).toMatchObject({
+      code: 1,
+      out: expect.stringContaining('2 other servers should agree, 1 did'),
+    })
+  })
+
+  test('does not call a server that has left unknown', async () => {
+    await using pbx2 = await ServedNode.start('pbx2')
+    await using pbx1 = await ServedNode.start('pbx1', [pbx2])
+    await pbx1.node.settled()
+    await pbx1.node.stop()
+
+    await expect
+      .poll(() => ask(pbx2.directory, 'check'))
+      .toMatchObject({
+        code: 0,
+        out: expect.stringMatching(/^note: pbx1 has left .*\nno other server is running\n$/),
+      })
+  })
+
+  test('does not call a server that it cannot reach unknown', async () => {
+    await using served = await ServedNode.start('pbx1')
+    served.node.monitorPlugins.rules.add(() => [{ kind: 'alone', message: 'pbx2 is blocked.' }])
+
+    expect((await ask(served.directory, 'check')).out).toMatch(/no other server can be reached\n$/)
+  })
+})
+
+describe('the severity of a condition', () => {
+  const pending: Symptom = {
+    kind: 'asterisk',
+    severity: 'pending',
+    message: 'It boots.',
+    remedy: '',
+  }
+  const maintenance: Symptom = { kind: 'setup', message: 'It is old.', remedy: '' }
+  const alarm: Symptom = { kind: 'http', message: 'It is broken.', remedy: '' }
+
+  async function nodeWith(...symptoms: Symptom[]): Promise<ServedNode> {
+    const served = await ServedNode.start('pbx1')
+    await served.node.settled()
+    served.node.monitorPlugins.rules.add(() => symptoms)
+    return served
+  }
+
+  test.for([
+    [[pending], 'pending: It boots.\nno alarms, 1 pending'],
+    [[maintenance], 'maintenance: It is old.\nno alarms, 1 maintenance task'],
+    [[alarm, pending], 'alarm: It is broken.\npending: It boots.\n1 alarm, 1 pending'],
+  ] as const)('is printed by status, which exits with 1 (%#)', async ([symptoms, lines]) => {
+    await using served = await nodeWith(...symptoms)
+
+    const { code, out } = await ask(served.directory, 'status')
+    expect(out.split('\n\n')[1]).toBe(`${lines}\n`)
+    expect(code).toBe(1)
+  })
+
+  test('is printed by check and at the end of the setup', async () => {
+    await using served = await nodeWith(pending, alarm)
+    const lines = 'pending: It boots.\nalarm: It is broken.\n'
+
+    expect(await ask(served.directory, 'check')).toMatchObject({
+      code: 1,
+      out: expect.stringContaining(lines),
+    })
+
+    const output = new PassThrough()
+    const plan = { pbx: {}, findings: { notes: [] } } as unknown as Plan
+    printSuccess(output, plan, await readCluster(served.client))
+    expect(String(output.read())).toContain(lines)
+  })
+
+  test('is shown by the banners of the web UI', async () => {
+    await using served = await nodeWith(pending, alarm)
+    const { Banners } = await import(
+      join(import.meta.dirname, '../../../src/control/page/banners.tsx')
+    )
+    const textOf = (part: any): string => {
+      if (Array.isArray(part)) return part.map(textOf).join('')
+      return part?.props === undefined ? String(part || '') : textOf(part.props.children)
+    }
+
+    const banners = textOf(Banners({ live: { node: await served.client.node() } }))
+    expect(banners).toContain('Pending It boots.')
+    expect(banners).toContain('Alarm It is broken.')
+  })
+})
+
+describe('a reload that changes a setting which needs a restart', () => {
+  async function startDaemon(t: TestContext, settings: string) {
+    const home = mkdtempSync(join(directory, 'daemon-'))
+    const data = join(home, 'data')
+    const file = join(home, 'lampfield.conf')
+    writeFileSync(file, settings)
+    const daemon = await startNode(data, ['--config', file, '--name', 'pbx1'])
+    t.onTestFinished(async () => void (await daemon.stop('SIGKILL')))
+
+    const reloadCount = (): number => daemon.log().split('configuration was reloaded').length
+    const reload = async (text: string): Promise<void> => {
+      const before = reloadCount()
+      writeFileSync(file, text)
+      daemon.process.kill('SIGHUP')
+      await until(() => reloadCount() > before)
+    }
+    return { data, reload, status: async () => (await ask(data, 'status')).out }
+  }
+
+  test('is noted by status until the change is taken back', async (t) => {
+    const secret = join(directory, 'password')
+    writeFileSync(secret, 'first\n', { mode: 0o600 })
+    const settings = `[asterisk]\npassword_file = ${secret}\n[general]\n`
+    const { data, reload, status } = await startDaemon(t, settings)
+
+    await reload(`${settings}heartbeat_ms = 500\nlog_level = debug`)
+    await reload(`${settings}heartbeat_ms = 500`)
+    expect(await status()).toMatch(/\nnote: A restart is pending.* heartbeat_ms\. Run /)
+    await expect.poll(() => ask(data, 'status')).toMatchObject({ code: 0 })
+
+    writeFileSync(secret, 'second\n')
+    await reload(settings)
+    expect(await status()).toMatch(/\nnote: A restart is pending.* asterisk\.password_file\. Run /)
+
+    writeFileSync(secret, 'first\n')
+    await reload(settings)
+    expect(await status()).not.toContain('restart')
+  })
+
+  test('does not change what the node advertises', async (t) => {
+    const ports = `sip_listen = ${await freePort()}\nasterisk = ${await freePort()}`
+    const settings = `[asterisk]\nmode = bridge\n${ports}\n`
+    const { data, reload } = await startDaemon(t, settings)
+    const { addresses } = await new ControlClient(data).node()
+    const other = createNode({ mdns: false, listen: ['127.0.0.1:0'], peers: addresses })
+    await other.start()
+    t.onTestFinished(() => other.stop())
+
+    await reload(`${settings}follow = dnd\n[general]\npage_url = http://pbx1.example.com/`)
+
+    const facts = () => other.members().find(({ name }) => name === 'pbx1')?.facts
+    await expect.poll(facts).toMatchObject({ page: 'http://pbx1.example.com/' })
+    expect(facts()).not.toHaveProperty('follow')
+  })
+})
