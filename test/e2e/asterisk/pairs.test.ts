@@ -12,6 +12,8 @@ import { startPbxServers, type Kind, type PbxServer } from '../../support/pbx/se
 
 const canRun = has('root', 'ip', 'mmdebstrap')
 
+const release041 = 'a9c76c5'
+
 const inStep = (server: PbxServer): Promise<void> =>
   until(async () =>
     (await server.run('lampfield asterisk status || true')).includes('link: in step'),
@@ -128,6 +130,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     return { ...kind, files: { ...kind.files, 'extensions_custom.conf': features } }
   }
   let [a, b] = [] as unknown as [PbxServer, PbxServer]
+  let isSetUp = false
   let before = ''
   const phones = new Map<PbxServer, Phone[]>()
   const phone = (server: PbxServer, number: number): Phone =>
@@ -167,6 +170,29 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await inStep(server)
   }
 
+  /** Sets up both servers with a cluster key, once. The second can run an earlier revision. */
+  async function setUp(revision?: string): Promise<void> {
+    if (isSetUp) return
+    isSetUp = true
+
+    await a.run('lampfield keygen /etc/lampfield/cluster.key')
+    await b.write('/etc/lampfield/cluster.key', await a.run('cat /etc/lampfield/cluster.key'))
+    for (const server of [a, b]) {
+      await server.run(
+        "cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf",
+      )
+    }
+    before = await filesOf(a)
+    if (revision !== undefined) {
+      await b.run('cp /usr/local/bin/lampfield /var/tmp/')
+      await b.write(
+        '/usr/local/bin/lampfield',
+        `#!/bin/sh\nexec node /srv${(await bundleRevision(revision)).slice(root.length)} "$@"\n`,
+      )
+    }
+    await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+  }
+
   beforeAll(async () => {
     ;[a, b] = (await startPbxServers(life, [kindWith('10.77.0.2'), kindWith('10.77.0.1')])) as [
       PbxServer,
@@ -188,21 +214,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await expect(a.run('lampfield asterisk setup --yes')).rejects.toMatchObject({
       stderr: expect.stringContaining('needs a cluster key'),
     })
-    await a.run('lampfield keygen /etc/lampfield/cluster.key')
-    await b.write('/etc/lampfield/cluster.key', await a.run('cat /etc/lampfield/cluster.key'))
-    for (const server of [a, b]) {
-      await server.run(
-        "cd /etc/lampfield; chmod 600 cluster.key; printf '[general]\\nkey_file = cluster.key\\n' >>lampfield.conf",
-      )
-    }
-    before = await filesOf(a)
-    // The second server begins with release 0.4.1.
-    await b.run('cp /usr/local/bin/lampfield /var/tmp/')
-    await b.write(
-      '/usr/local/bin/lampfield',
-      `#!/bin/sh\nexec node /srv${(await bundleRevision('a9c76c5')).slice(root.length)} "$@"\n`,
-    )
-    await Promise.all([a, b].map((server) => server.run('lampfield asterisk setup --yes')))
+    await setUp(release041)
     expect(await a.run('stat -c %a /etc/lampfield/asterisk.password')).toBe('600')
     expect(await a.run('lampfield settings')).not.toContain(
       await a.run('cat /etc/lampfield/asterisk.password'),
@@ -219,6 +231,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
       await phone(b, 104).dial('*73')
       await leadsTo(104)
     }
+    await setUp(release041)
     await follows()
     await b.run('cp /var/tmp/lampfield /usr/local/bin/; systemctl restart lampfield')
     await expect
@@ -232,162 +245,167 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await follows()
   })
 
-  test('check and the status ask a server with the dialplan of 0.5.0 to run the setup again', async () => {
-    await b.run(
-      `node /srv${(await bundleRevision('999e915')).slice(root.length)} asterisk setup --yes`,
-    )
-    for (const command of ['check', 'asterisk status']) {
-      expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
-    }
-    await b.run('lampfield asterisk setup --yes')
-    expect(await b.run('lampfield asterisk status')).not.toContain('problem')
-  })
+  describe('after the setup', () => {
+    // The tests above have done it, unless they were not selected.
+    beforeAll(() => setUp())
 
-  test('DND that is set on one server can be cleared on the other', async () => {
-    await leadsTo(104)
-    await phone(a, 104).dial('*78')
-    await leadsTo(486)
-    for (const lamp of ['DND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'BUSY')
-    await phone(b, 104).dial('*79')
-    await leadsTo(104)
-    for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104']) {
-      await lamps(`Custom:${lamp}`, 'UNAVAILABLE')
-    }
-  })
-
-  test('call forwarding replicates when the user panel sets the lamp before the key', async () => {
-    for (const [lamp, command, result] of [
-      ['BUSY', 'put CF 104 101', 101],
-      ['NOT_INUSE', 'del CF 104', 104],
-    ] as const) {
-      await a.console(`devstate change Custom:CF104 ${lamp}`)
-      await pass(200)
-      await a.console(`database ${command}`)
-      await leadsTo(result)
-    }
-  })
-
-  test('the stale lamp of a deleted extension is corrected without a note from check', async () => {
-    await a.console('devstate change Custom:DND103 BUSY')
-    await lamps('Custom:DND103', 'UNAVAILABLE')
-    await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
-  })
-
-  test('call forwarding replicates across a reboot of either server', async () => {
-    await phone(a, 104).dial('*72101')
-    await leadsTo(101)
-    await switchOff(b)
-    await phone(a, 104).dial('*72102')
-    await boot(b)
-    await leadsTo(102)
-    await lamps('Custom:CF104', 'BUSY')
-    await switchOff(a)
-    await phone(b, 104).dial('*73')
-    await leadsTo(104, [b])
-    await boot(a)
-    await leadsTo(104)
-    await lamps('Custom:CF104', 'NOT_INUSE')
-    expect(await a.run('lampfield explain CF/104')).toContain('pbx2 set it last')
-  })
-
-  test('** picks up for an extension that both servers have, without a loop', async () => {
-    const dialled = phone(a, 100).dial('101')
-    await lamps('PJSIP/101', 'RINGING')
-    expect([await phone(b, 102).dial('**101'), await dialled]).toEqual([200, 200])
-    await hangUpAll([a, b], phones.get(a)!)
-    await a.run('lampfield set PJSIP/99102 RINGING')
-    await lamps('PJSIP/99102', 'RINGING')
-    const from = b.manager.events.length
-    expect(await phone(b, 100).dial('**102')).toBeGreaterThan(400)
-    // The phone, and one call over each of the two trunks.
-    expect(
-      b.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel'),
-    ).toHaveLength(3)
-  })
-
-  test('** answers a call of the other server for a member of a ring group', async () => {
-    await hangUpAll([a, b], phones.get(b)!)
-    const dialled = phone(a, 100).dial('104')
-    await lamps('PJSIP/104', 'RINGING')
-    expect(await phone(b, 102).dial('**104')).toBe(200)
-    expect(await dialled).toBe(200)
-    await hangUpAll([a, b], phones.get(a)!)
-  })
-
-  test('check accepts a user who is registered only at the other server', async () => {
-    await b.run('lampfield set PJSIP/107 NOT_INUSE; lampfield mwi set 107@default 0')
-    await a.run('lampfield set Custom:DEVDND107 BUSY; lampfield mwi set 107@default 1')
-    await lamps('PJSIP/107', 'NOT_INUSE')
-    expect(await a.run('lampfield check || true')).not.toContain('run there')
-  })
-
-  test('an idle node with 40 users adds few lines to the logs of Asterisk', async () => {
-    for (let user = 400; user < 440; user++) {
-      await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
-    }
-    await a.console('logger add channel idle.log warning,error,verbose(3)')
-    await a.console('logger add channel idle-security.log security')
-    await a.console('core set verbose 3')
-    await pass(5000)
-    const logs = '/var/log/asterisk/idle.log /var/log/asterisk/idle-security.log'
-    await a.run(`truncate -s 0 ${logs}`)
-    await pass(30_000)
-
-    const [log = '', security = ''] = await Promise.all(
-      logs.split(' ').map((file) => a.run(`cat ${file}`)),
-    )
-    const megabytesADay = (text: string): number => (text.length * 2880) / 1e6
-    process.stderr.write(
-      `MB a day: ${megabytesADay(log)} at verbose 3, ${megabytesADay(security)} of security\n`,
-    )
-    expect(log).not.toMatch(/WARNING|ERROR/)
-    expect(megabytesADay(log)).toBeGreaterThan(0)
-    expect(megabytesADay(log)).toBeLessThan(19)
-    // One read every 10 s and a probe each minute, each with its challenge.
-    expect(security.split('\n').length).toBeLessThanOrEqual(11)
-
-    // The reads still notice a key that changes without its lamp.
-    await a.console('database put DND 439 YES')
-    await expect.poll(() => b.console('database show DND')).toContain('/DND/439')
-  })
-
-  test('neither a command nor a message without the password sets a forwarding', async () => {
-    await expect(a.run('lampfield db put CF 104 101')).rejects.toMatchObject({
-      stderr: expect.stringContaining('set them in Asterisk'),
+    test('check and the status ask a server with the dialplan of 0.5.0 to run the setup again', async () => {
+      await b.run(
+        `node /srv${(await bundleRevision('999e915')).slice(root.length)} asterisk setup --yes`,
+      )
+      for (const command of ['check', 'asterisk status']) {
+        expect(await b.run(`lampfield ${command} || true`)).toContain('must run again')
+      }
+      await b.run('lampfield asterisk setup --yes')
+      expect(await b.run('lampfield asterisk status')).not.toContain('problem')
     })
-    const head = [
-      'MESSAGE sip:forwarding@127.0.0.1 SIP/2.0',
-      'Via: SIP/2.0/UDP 127.0.0.70;rport;branch=z9hG4bK1',
-      'From: <sip:lampfield@127.0.0.70>;tag=1',
-    ]
-    const rest = [
-      'To: <sip:forwarding@127.0.0.1>',
-      'Call-ID: 1',
-      'CSeq: 1 MESSAGE',
-      'Content-Type: text/plain',
-      'Content-Length: 10',
-      '',
-      '1/104//101',
-    ]
-    await a.write(
-      '/tmp/message.cjs',
-      `const socket = require('dgram').createSocket('udp4').on('message', (data) => (console.log(String(data)), socket.close()))
+
+    test('DND that is set on one server can be cleared on the other', async () => {
+      await leadsTo(104)
+      await phone(a, 104).dial('*78')
+      await leadsTo(486)
+      for (const lamp of ['DND104', 'DEVDND5104']) await lamps(`Custom:${lamp}`, 'BUSY')
+      await phone(b, 104).dial('*79')
+      await leadsTo(104)
+      for (const lamp of ['DND104', 'DEVDND104', 'DEVDND5104']) {
+        await lamps(`Custom:${lamp}`, 'UNAVAILABLE')
+      }
+    })
+
+    test('call forwarding replicates when the user panel sets the lamp before the key', async () => {
+      for (const [lamp, command, result] of [
+        ['BUSY', 'put CF 104 101', 101],
+        ['NOT_INUSE', 'del CF 104', 104],
+      ] as const) {
+        await a.console(`devstate change Custom:CF104 ${lamp}`)
+        await pass(200)
+        await a.console(`database ${command}`)
+        await leadsTo(result)
+      }
+    })
+
+    test('the stale lamp of a deleted extension is corrected without a note from check', async () => {
+      await a.console('devstate change Custom:DND103 BUSY')
+      await lamps('Custom:DND103', 'UNAVAILABLE')
+      await expect.poll(() => a.run('lampfield check || true')).toMatch(/agrees\nall agree$/)
+    })
+
+    test('call forwarding replicates across a reboot of either server', async () => {
+      await phone(a, 104).dial('*72101')
+      await leadsTo(101)
+      await switchOff(b)
+      await phone(a, 104).dial('*72102')
+      await boot(b)
+      await leadsTo(102)
+      await lamps('Custom:CF104', 'BUSY')
+      await switchOff(a)
+      await phone(b, 104).dial('*73')
+      await leadsTo(104, [b])
+      await boot(a)
+      await leadsTo(104)
+      await lamps('Custom:CF104', 'NOT_INUSE')
+      expect(await a.run('lampfield explain CF/104')).toContain('pbx2 set it last')
+    })
+
+    test('** picks up for an extension that both servers have, without a loop', async () => {
+      const dialled = phone(a, 100).dial('101')
+      await lamps('PJSIP/101', 'RINGING')
+      expect([await phone(b, 102).dial('**101'), await dialled]).toEqual([200, 200])
+      await hangUpAll([a, b], phones.get(a)!)
+      await a.run('lampfield set PJSIP/99102 RINGING')
+      await lamps('PJSIP/99102', 'RINGING')
+      const from = b.manager.events.length
+      expect(await phone(b, 100).dial('**102')).toBeGreaterThan(400)
+      // The phone, and one call over each of the two trunks.
+      expect(
+        b.manager.events.slice(from).filter((event) => event['Event'] === 'Newchannel'),
+      ).toHaveLength(3)
+    })
+
+    test('** answers a call of the other server for a member of a ring group', async () => {
+      await hangUpAll([a, b], phones.get(b)!)
+      const dialled = phone(a, 100).dial('104')
+      await lamps('PJSIP/104', 'RINGING')
+      expect(await phone(b, 102).dial('**104')).toBe(200)
+      expect(await dialled).toBe(200)
+      await hangUpAll([a, b], phones.get(a)!)
+    })
+
+    test('check accepts a user who is registered only at the other server', async () => {
+      await b.run('lampfield set PJSIP/107 NOT_INUSE; lampfield mwi set 107@default 0')
+      await a.run('lampfield set Custom:DEVDND107 BUSY; lampfield mwi set 107@default 1')
+      await lamps('PJSIP/107', 'NOT_INUSE')
+      expect(await a.run('lampfield check || true')).not.toContain('run there')
+    })
+
+    test('an idle node with 40 users adds few lines to the logs of Asterisk', async () => {
+      for (let user = 400; user < 440; user++) {
+        await a.console(`devstate change Custom:DND${user} UNAVAILABLE`)
+      }
+      await a.console('logger add channel idle.log warning,error,verbose(3)')
+      await a.console('logger add channel idle-security.log security')
+      await a.console('core set verbose 3')
+      await pass(5000)
+      const logs = '/var/log/asterisk/idle.log /var/log/asterisk/idle-security.log'
+      await a.run(`truncate -s 0 ${logs}`)
+      await pass(30_000)
+
+      const [log = '', security = ''] = await Promise.all(
+        logs.split(' ').map((file) => a.run(`cat ${file}`)),
+      )
+      const megabytesADay = (text: string): number => (text.length * 2880) / 1e6
+      process.stderr.write(
+        `MB a day: ${megabytesADay(log)} at verbose 3, ${megabytesADay(security)} of security\n`,
+      )
+      expect(log).not.toMatch(/WARNING|ERROR/)
+      expect(megabytesADay(log)).toBeGreaterThan(0)
+      expect(megabytesADay(log)).toBeLessThan(19)
+      // One read every 10 s and a probe each minute, each with its challenge.
+      expect(security.split('\n').length).toBeLessThanOrEqual(11)
+
+      // The reads still notice a key that changes without its lamp.
+      await a.console('database put DND 439 YES')
+      await expect.poll(() => b.console('database show DND')).toContain('/DND/439')
+    })
+
+    test('neither a command nor a message without the password sets a forwarding', async () => {
+      await expect(a.run('lampfield db put CF 104 101')).rejects.toMatchObject({
+        stderr: expect.stringContaining('set them in Asterisk'),
+      })
+      const head = [
+        'MESSAGE sip:forwarding@127.0.0.1 SIP/2.0',
+        'Via: SIP/2.0/UDP 127.0.0.70;rport;branch=z9hG4bK1',
+        'From: <sip:lampfield@127.0.0.70>;tag=1',
+      ]
+      const rest = [
+        'To: <sip:forwarding@127.0.0.1>',
+        'Call-ID: 1',
+        'CSeq: 1 MESSAGE',
+        'Content-Type: text/plain',
+        'Content-Length: 10',
+        '',
+        '1/104//101',
+      ]
+      await a.write(
+        '/tmp/message.cjs',
+        `const socket = require('dgram').createSocket('udp4').on('message', (data) => (console.log(String(data)), socket.close()))
       socket.bind(0, '127.0.0.70', () => socket.send(${JSON.stringify([...head, ...rest].join('\r\n'))}, 5060, '127.0.0.1'))`,
-    )
-    expect(await a.run('node /tmp/message.cjs')).toMatch(/^SIP\/2.0 401/)
-    await leadsTo(104)
-  })
+      )
+      expect(await a.run('node /tmp/message.cjs')).toMatch(/^SIP\/2.0 401/)
+      await leadsTo(104)
+    })
 
-  test('a value with dialplan syntax is not sent to Asterisk', async () => {
-    await a.run(
-      "lampfield db put DND 101 'x\")}${SHELL(touch /tmp/ran)}'; lampfield db put DND 102 YES",
-    )
-    await until(async () => (await b.console('database show DND')).includes('/DND/102'))
-    expect(await b.console('database show DND')).not.toContain('/DND/101')
-  })
+    test('a value with dialplan syntax is not sent to Asterisk', async () => {
+      await a.run(
+        "lampfield db put DND 101 'x\")}${SHELL(touch /tmp/ran)}'; lampfield db put DND 102 YES",
+      )
+      await until(async () => (await b.console('database show DND')).includes('/DND/102'))
+      expect(await b.console('database show DND')).not.toContain('/DND/101')
+    })
 
-  test('--undo leaves the files as they were', async () => {
-    await a.run('lampfield asterisk setup --undo --yes')
-    expect(await filesOf(a)).toBe(before)
+    test('--undo leaves the files as they were', async () => {
+      await a.run('lampfield asterisk setup --undo --yes')
+      expect(await filesOf(a)).toBe(before)
+    })
   })
 })
