@@ -76,7 +76,7 @@ export const valueCommands: readonly Command[] = [
   command({
     usage: 'db import <file> [family]',
     summary: 'Import shared values from a file',
-    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The family selects keys, or is added to them if none has one. For the phone book of another system, choose its columns by heading or position. The file - is standard input. Without --replace, other keys stay as they are.',
+    help: 'Imports the shared values of a file, or none if it has an error. It reads CSV, the output of "db show --json", and that of "database show" in Asterisk. The family selects keys, or is added to them if none has one. For the phone book of another system, choose its columns by position or by heading, in which * matches any text. The file - is standard input. Without --replace, other keys stay as they are.',
     options: {
       '--replace':
         'also delete the keys of the family that the file lacks, and write only differences',
@@ -88,7 +88,7 @@ export const valueCommands: readonly Command[] = [
       'db import values.csv',
       'db import values.csv desk',
       'db import --replace phone-book.csv cidname',
-      'db import phonebook.csv cidname --number-columns 2 --name-columns 1',
+      "db import contacts.csv cidname --number-columns 'phone_*_number' --name-columns displayname",
     ],
     run: importValues,
   }),
