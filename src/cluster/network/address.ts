@@ -4,7 +4,6 @@ import { isIP } from 'node:net'
 import { resolve } from 'node:path'
 import { multiaddr } from '@multiformats/multiaddr'
 import { invalid } from '../../model/error.ts'
-import { resolveName } from './resolver.ts'
 
 /** The port of a node whose user chose none. */
 const defaultPort = 4001
@@ -72,15 +71,6 @@ export const hostOf = (address: string): string => address.split('/')[2] ?? ''
 export const portOf = (address: string): number => Number(address.split('/')[4])
 
 export const isName = (address: string): boolean => /^\/dns[46]?\//.test(address)
-
-/** All addresses of a name: those of the family that the multiaddress names, or else the others. */
-export async function lookUp(address: string, signal: AbortSignal): Promise<string[]> {
-  const [, kind, name = '', ...rest] = address.split('/')
-  const all = await resolveName(name, signal)
-  const preferred = all.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
-  const hosts = preferred.length > 0 ? preferred : all
-  return hosts.map((host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`)
-}
 
 export const isLoopback = (address: string): boolean => /^\/ip(4\/127\.|6\/::1\/)/.test(address)
 

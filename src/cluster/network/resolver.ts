@@ -38,6 +38,15 @@ export async function resolveName(name: string, signal: AbortSignal): Promise<st
   }
 }
 
+/** All addresses of a name: those of the family that the multiaddress names, or else the others. */
+export async function lookUp(address: string, signal: AbortSignal): Promise<string[]> {
+  const [, kind, name = '', ...rest] = address.split('/')
+  const all = await resolveName(name, signal)
+  const preferred = all.filter((host) => isIP(host) === (kind === 'dns6' ? 6 : 4))
+  const hosts = preferred.length > 0 ? preferred : all
+  return hosts.map((host) => `/ip${isIP(host)}/${host}/${rest.join('/')}`)
+}
+
 async function runGetent(name: string, signal: AbortSignal): Promise<string[]> {
   // The start of a process blocks the event loop for milliseconds, so each gets a turn of its own.
   lastTurn = lastTurn.then(() => setImmediate())
