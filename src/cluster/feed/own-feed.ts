@@ -232,6 +232,7 @@ export class OwnFeed extends Feed {
 
 /** A tombstone does not count against the limit of entries, since deleting must never exceed it. */
 function isValue(text: string): boolean {
-  const isTombstone = text.startsWith('[null,') && parseEntry(text)?.stamp !== undefined
+  // After the value null, the only string in an own entry is the writer of its stamp.
+  const isTombstone = text.startsWith('[null,') && text.includes('"')
   return text !== withdrawn && !isTombstone
 }

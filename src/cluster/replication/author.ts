@@ -6,7 +6,7 @@ import { isLasting, keyFaultOf, type AnyChannel } from '../../model/channel.ts'
 import type { Stamp, Written } from '../../model/crdt/version.ts'
 import type { Work } from '../event-queue.ts'
 import type { OwnFeed } from '../feed/own-feed.ts'
-import { idOf, type Key } from '../feed/segment.ts'
+import type { Key } from '../feed/segment.ts'
 import type { Settings } from '../options.ts'
 import {
   reportedElsewhere,
@@ -49,13 +49,19 @@ export interface AuthorParts {
   readonly store: Pick<NodeStore, 'takeEntries' | 'keepEntry'>
 }
 
+/** The lasting keys of one channel that `tidy` still has to handle. */
+interface UntidyKeys {
+  /** Keys that have lost their value or got a bound one since the last call of `tidy`. */
+  readonly unsettled: Set<string>
+  /** When each own deletion in the feed was first seen by `tidy`. */
+  readonly deletions: Map<string, number>
+}
+
 export class Author {
   readonly #stamper: Stamper
   readonly #lifetimes: Lifetimes
-  /** Lasting keys that have lost their value or got a bound one, until `tidy` looks at them. */
-  readonly #unsettled = new Map<string, Key>()
-  /** When each own deletion in the feed was first seen by `tidy`. */
-  readonly #deletions = new Map<string, Key & { readonly since: number }>()
+  /** By channel, because a single map would have to join channel and key for each look-up. */
+  readonly #untidy = new Map<string, UntidyKeys>()
   #isStopped = false
 
   constructor(private readonly parts: AuthorParts) {
@@ -165,7 +171,7 @@ export class Author {
   }
 
   onUnsettled({ channel, key }: Key): void {
-    this.#unsettled.set(idOf({ channel, key }), { channel, key })
+    this.#untidyKeysOf(channel).unsettled.add(key)
   }
 
   /**
@@ -174,11 +180,15 @@ export class Author {
    */
   *tidy(): Work {
     const now = this.parts.settings.clock.now()
-    const oldDeletions = [...this.#deletions.values()].filter(
-      ({ since }) => now >= since + deletionMs,
-    )
-    const keys = [...this.#unsettled.values(), ...oldDeletions]
-    this.#unsettled.clear()
+    const keys: Key[] = []
+    for (const [channel, { unsettled, deletions }] of this.#untidy) {
+      for (const key of unsettled) keys.push({ channel, key })
+      unsettled.clear()
+
+      for (const [key, since] of deletions) {
+        if (now >= since + deletionMs) keys.push({ channel, key })
+      }
+    }
 
     for (const key of keys) {
       if (this.#isStopped) return
@@ -190,12 +200,21 @@ export class Author {
     }
   }
 
+  #untidyKeysOf(channel: string): UntidyKeys {
+    let keys = this.#untidy.get(channel)
+    if (keys === undefined) {
+      keys = { unsettled: new Set(), deletions: new Map() }
+      this.#untidy.set(channel, keys)
+    }
+    return keys
+  }
+
   #tidyKey(channel: AnyChannel, key: string, now: number): void {
     const { own, lasting } = this.parts
     const where = { channel: channel.name, key }
-    const id = idOf(where)
-    const since = this.#deletions.get(id)?.since ?? now
-    this.#deletions.delete(id)
+    const { deletions } = this.#untidyKeysOf(channel.name)
+    const since = deletions.get(key) ?? now
+    deletions.delete(key)
 
     const winner = lasting.winnerOf(channel.name, key)
     if (winner?.kind === 'value') {
@@ -206,8 +225,9 @@ export class Author {
 
     const entry = own.get(channel.name, key)
     if (entry === undefined) return
-    const isNews = entry.value === null && lasting.isOwnNewest(where) && now < since + deletionMs
-    if (isNews) this.#deletions.set(id, { since, ...where })
+    const isNews =
+      entry.value === null && now < since + deletionMs && lasting.isOwnNewest(where, entry)
+    if (isNews) deletions.set(key, since)
     else this.#replace(channel, key, undefined)?.catch(reportedElsewhere)
   }
 
@@ -286,7 +306,7 @@ export class Author {
 
   #delete(channel: AnyChannel, key: string, time: number): Promise<unknown> | undefined {
     const stamp = { ttl: undefined, isBound: false, ...this.#stamper.deletionDot() }
-    this.#deletions.delete(idOf({ channel: channel.name, key }))
+    this.#untidyKeysOf(channel.name).deletions.delete(key)
     this.parts.receipts.onWrite()
     return this.#replace(channel, key, { value: null, time, stamp })
   }

@@ -189,7 +189,11 @@ export class Registers {
     const { writer } = growth.joined
     if (writer === deleter) {
       const { horizon } = this
-      yield* [...this.#deletions].flatMap(([key, time]) => (time <= horizon ? key : []))
+      const forgotten: string[] = []
+      for (const [key, time] of this.#deletions) {
+        if (time <= horizon) forgotten.push(key)
+      }
+      yield* forgotten
       return
     }
 

@@ -119,7 +119,9 @@ export function isWrittenAs(version: Version, entry: Written | undefined): boole
 
   const { writer = noWriter, serial = version.serial } = entry.stamp ?? {}
   if (writer !== version.writer || serial !== version.serial) return false
-  return JSON.stringify(entry.value) === JSON.stringify(writtenOf(version).value)
+
+  const value = version.kind === 'value' ? version.value : null
+  return entry.value === value || JSON.stringify(entry.value) === JSON.stringify(value)
 }
 
 /** Different values with the same time tie, and the reducer of each reader chooses one. */

@@ -80,6 +80,9 @@ export class LastingValues {
     if (state === undefined || !isLasting(state.channel, key)) return undefined
 
     const versions = this.#versionsOf({ channel, key })
+    // A bulk deletion asks several times for each key, which then has a tombstone or nothing.
+    if (versions.length <= 1 && versions[0]?.kind !== 'value') return versions[0]
+
     const values = versions
       .filter((version) => version.kind === 'value')
       .filter(({ value }) => refusalOf(state.channel, value) === undefined)
@@ -105,8 +108,7 @@ export class LastingValues {
   }
 
   /** Whether the own entry of a key is among its newest versions. */
-  isOwnNewest(key: Key): boolean {
-    const entry = this.#own.get(key.channel, key.key)
+  isOwnNewest(key: Key, entry = this.#own.get(key.channel, key.key)): boolean {
     return this.#versionsOf(key).some((version) => isWrittenAs(version, entry))
   }
 
