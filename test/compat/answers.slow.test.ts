@@ -18,11 +18,7 @@ import { until } from '../support/wait.ts'
 
 const directory = makeDirectory()
 
-const fixes: Record<string, string> = {
-  'status --json': 'It also has the conditions as data.',
-  'cluster = ping\ncluster = pong': 'Each line with the value ping was ignored.',
-  'GET /api/v1/node': 'It also has the conditions as data.',
-}
+const fixes: Record<string, string> = {}
 
 /** They run in this order on one node. An underscore between letters is a space inside a word. */
 const commandLines = `nothing; stop; restart now; db set a b c; db; mwi; config; help nothing; stats
@@ -197,10 +193,10 @@ async function record(t: TestContext, daemon: string, program: typeof run) {
 }
 
 describe('the daemon and its commands', () => {
-  test('answer as release 0.7 does, apart from the listed fixes', async (t) => {
-    const earlier = await import(await bundleRevision(revisions['0.7'], 'cli/program'))
+  test('answer as release 0.8 does, apart from the listed fixes', async (t) => {
+    const earlier = await import(await bundleRevision(revisions['0.8'], 'cli/program'))
     const [before, today] = await Promise.all([
-      record(t, await bundleRevision(revisions['0.7']), earlier.run),
+      record(t, await bundleRevision(revisions['0.8']), earlier.run),
       record(t, await bundle('src/cli/main.ts'), run),
     ])
 

@@ -92,6 +92,7 @@ const writtenAt = {
   '0.5': 1798440688244,
   '0.6': 1798568797984,
   '0.7': 1798656427596,
+  '0.8': 1798693163115,
 }
 
 /** Starts a node with such data, this many hours after a time. */
@@ -261,7 +262,28 @@ describe('stored data', () => {
     }
   })
 
-  test.for(['0.4', '0.5', '0.6', '0.7'] as const)(
+  test('of 0.8 is read, with the lasting values and expiry times of other servers', async () => {
+    const [own, absent] = ['02:11:22:33:44:81', '02:11:22:33:44:82']
+    const data = dataOf('0.8')
+    for (const hours of [1, 2]) {
+      await using node = await startedAfter(writtenAt['0.8'], hours, data)
+      expect(node.entity).toBe(own)
+      expect(entriesOf(node)).toEqual({
+        'Custom:night': ['INUSE', 1798693160721, absent],
+        'Custom:door': ['RINGING', 1798693159959, own],
+        'Custom:job': ['INUSE', 1798693160065, own],
+        '200@default': [{ newMessages: 3, oldMessages: 1 }, 1798693160750, absent],
+        '100@default': [{ newMessages: 2, oldMessages: 1 }, 1798693160173, own],
+        'desk/2': ['retained', 1798693160822, absent],
+        'visitor/2': ['garage', 1798693160881, absent],
+        'desk/1': ['own ü', 1798693160335, own],
+        'visitor/1': ['lobby', 1798693160537, own],
+      })
+      expect(node.explain('shared_db', 'visitor/2').expiresAt).toBe(1798721960881)
+    }
+  })
+
+  test.for(['0.4', '0.5', '0.6', '0.7', '0.8'] as const)(
     'of %s keeps its expiry times',
     async (release) => {
       const data = dataOf(release)
@@ -278,6 +300,7 @@ describe('stored data', () => {
     ['0.5', ['visitor/1', 'visitor/2']],
     ['0.6', ['visitor/1', 'visitor/2']],
     ['0.7', ['visitor/1', 'visitor/2']],
+    ['0.8', ['visitor/1', 'visitor/2']],
   ] as const)(
     'of %s keeps its deletions when a server returns that missed them',
     async ([release, visitors]) => {

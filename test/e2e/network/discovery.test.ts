@@ -32,6 +32,7 @@ const programs = {
   'release 0.5': await bundleRevision('999e915'),
   'release 0.6': await bundleRevision('aa0db69'),
   'release 0.7': await bundleRevision('c6ca89a'),
+  'release 0.8': await bundleRevision('05ed2a6'),
 }
 type Program = keyof typeof programs
 

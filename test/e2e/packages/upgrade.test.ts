@@ -16,9 +16,9 @@ import { pass } from '../../support/wait.ts'
 const directory = makeDirectory()
 const execute = promisify(execFile)
 
-/** The lamps 100 to 199 belong to pbx1, and 200 to 299 to pbx2. */
+/** The lamps 100 to 199 belong to pbx1, 200 to 299 to pbx2, and 300 to 399 to pbx3. */
 const hints = Array.from(
-  { length: 200 },
+  { length: 300 },
   (_, index) => `exten => ${100 + index},hint,Custom:${100 + index}\n`,
 )
 const asteriskFiles = {
@@ -97,33 +97,35 @@ async function watchLamps(system: DebianSystem): Promise<() => string[]> {
 }
 
 describe.runIf(has('root', 'ip', 'mmdebstrap'))(
-  'an upgrade of the package from 0.6.0 and 0.7.2',
+  'an upgrade of the package from 0.6.0, 0.7.2 and 0.8.0',
   () => {
     test(
-      'changes none of 200 lamps on two servers, nor does a restart under load',
+      'changes none of 300 lamps on three servers, nor does a restart under load',
       { timeout: 900_000 },
       async (t) => {
-        const releases = ['0.6', '0.7'] as const
+        const releases = ['0.6', '0.7', '0.8'] as const
         await buildPackages(...releases)
-        const { hosts } = new Lan(t, 2)
+        const { hosts } = new Lan(t, releases.length)
         const systems = await Promise.all(
           hosts.map((host, index) => startEarlierServer(t, host, index + 1, releases[index]!)),
         )
         for (const system of systems) {
           await expect
             .poll(() => system.run('asterisk -rx "core show hints" | grep -c State:InUse'))
-            .toBe('200')
+            .toBe('300')
         }
         const watchers = await Promise.all(systems.map(watchLamps))
 
         for (const system of systems) {
           await system.run('apt-get install -y /srv/today.deb </dev/null')
-          await expect.poll(() => system.run('lampfield check --others 1')).toContain('all agree')
+          await expect.poll(() => system.run('lampfield check --others 2')).toContain('all agree')
           expect(await system.run('lampfield status || true')).toContain(version)
           // A bridge withdraws what it takes for stale 5 s after its start.
           await pass(7000)
           const counts = watchers.map((changedLamps) => changedLamps().length)
-          expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([0, 0])
+          expect(counts, await system.run('journalctl --unit lampfield --lines 30')).toEqual([
+            0, 0, 0,
+          ])
         }
 
         await restartUnderLoad(systems[0]!)

@@ -1,5 +1,5 @@
 /**
- * Whatever the programs and the libraries of releases 0.3.2 to 0.7.2 offer, those of today offer
+ * Whatever the programs and the libraries of releases 0.3.2 to 0.8.0 offer, those of today offer
  * too. `compat` holds what each thing does.
  */
 import { execFile, spawn } from 'node:child_process'
@@ -17,6 +17,7 @@ const releases = [
   await bundleRevision('999e915'),
   await bundleRevision('aa0db69'),
   await bundleRevision('c6ca89a'),
+  await bundleRevision('05ed2a6'),
 ]
 const programs = [await bundle('src/cli/main.ts'), ...releases]
 

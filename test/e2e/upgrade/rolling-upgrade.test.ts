@@ -28,6 +28,7 @@ const release04 = await bundleRevision('a9c76c5')
 const release05 = await bundleRevision('999e915')
 const release06 = await bundleRevision('aa0db69')
 const release07 = await bundleRevision('c6ca89a')
+const release08 = await bundleRevision('05ed2a6')
 
 /** A host with a data directory. Any release of the program can run there. */
 class Host {
@@ -148,6 +149,8 @@ describe('a cluster of mixed releases', () => {
     ['a server of today joins the release 0.6', today, release06],
     ['the release 0.7 joins a server of today', release07, today],
     ['a server of today joins the release 0.7', today, release07],
+    ['the release 0.8 joins a server of today', release08, today],
+    ['a server of today joins the release 0.8', today, release08],
   ] as const)(
     'exchanges states and detects failures: %s',
     { timeout: 120_000 },
@@ -194,6 +197,7 @@ describe('a cluster of mixed releases', () => {
     ['0.5', release05],
     ['0.6', release06],
     ['0.7', release07],
+    ['0.8', release08],
   ] as const)(
     'keeps its states while three servers of %s are upgraded in turn',
     async ([, release], t) => {
@@ -284,6 +288,7 @@ describe('a cluster of mixed releases', () => {
     ['0.5', release05],
     ['0.6', release06],
     ['0.7', release07],
+    ['0.8', release08],
   ] as const)(
     'shares values, deletions and expiries with %s, across its upgrade',
     async ([, release], t) => {
