@@ -195,11 +195,13 @@ export class Readiness {
     // The feed of a run that has stopped comes with the first sync, or never.
     const isLost = (member: Member): boolean =>
       member.health.returnsAt !== undefined && !isDescribed(member) && client.syncedWith !== 'none'
+    // A neighbour whose feed is ignored still sends its lasting values in a sync.
+    const canSend = ({ feed, isConnected }: Member): boolean => isConnected || !feed.isIgnored
 
     return memberlist
       .others()
       .filter((member) => !hasEnded(member) && !isLost(member))
-      .filter((member) => !member.feed.isIgnored && !stalled.includes(member))
+      .filter((member) => canSend(member) && !stalled.includes(member))
   }
 }
 
@@ -212,7 +214,7 @@ function sourceOf(member: Member, known: ReadonlySet<string>): MemberSource {
     stage: sync.stage,
     // After a sync that was cut off, this node waits until the member is dead or relayed.
     isAhead: sync.isAhead && (isConnected || status === 'suspect'),
-    isFeedMissing: !known.has(feed.entity) && !(wasElected && feed.isComplete),
+    isFeedMissing: !feed.isIgnored && !known.has(feed.entity) && !(wasElected && feed.isComplete),
   }
 }
 

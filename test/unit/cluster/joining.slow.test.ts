@@ -161,6 +161,30 @@ describe('invariant 19: a server that restarts with its disk', () => {
   })
 })
 
+describe('a new branch that ignores the feed of the head office for its size', () => {
+  test('is ready only with the lasting values of the head office', async () => {
+    const cluster = new VirtualCluster({ seed: 1 })
+    const [office] = await cluster.add(1, { channels })
+    for (let number = 0; number < 1000; number += 1) {
+      await office!.node.set(db, `cidname/${number}`, `Customer ${number}`)
+    }
+    await cluster.pass(5000)
+
+    cluster.hub.line(['server2', 'server3'], { roundTripMs: 600, kbitPerSecond: 128, nat: true })
+    const joining = new Set(await cluster.add(2, { channels, peers: ['server1'], entriesMax: 100 }))
+    const sizes: number[] = []
+    await cluster.waitFor(() => {
+      for (const server of joining) {
+        if (!server.node.hasJoined()) continue
+        joining.delete(server)
+        sizes.push(server.node.snapshot(db).size)
+      }
+      return joining.size === 0
+    }, 60_000)
+    expect(sizes).toEqual([1000, 1000])
+  })
+})
+
 describe('all servers start at once', () => {
   test.for([
     ['start-new lan idle peer-frozen', 6000],
