@@ -23,6 +23,9 @@ jobs:
           - simulate -- --topologies
           - simulate -- --lasting
           - simulate -- --joins
+          - simulate -- --topologies --mixed
+          - simulate -- --lasting --mixed
+          - simulate -- --joins --mixed
           - simulate -- --scenes
           - simulate:bridge --
     steps:

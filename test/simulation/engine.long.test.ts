@@ -73,7 +73,7 @@ describe('random histories of the engine', () => {
   )
 
   test.each(withMutantSeeds(seeds(30), 'joins'))(
-    'invariants 12, 14 and 19 hold in the random join %i',
+    'invariants 8, 12, 14 and 19 hold in the random join %i',
     async (seed) => {
       await simulateJoins(seed).catch((cause: Error) => {
         throw new Error(
@@ -83,6 +83,21 @@ describe('random histories of the engine', () => {
       })
     },
   )
+
+  describe.each([
+    ['topologies', simulateTopology, [6, 7, 8, 9, 10, 11, 14]],
+    ['lasting', simulateLasting, seeds(8)],
+    ['joins', simulateJoins, seeds(12)],
+  ] as const)('of %s, with different settings on each server', (kind, run, chosen) => {
+    test.each(chosen)('the invariants hold with seed %i', async (seed) => {
+      await run(seed, { isMixed: true }).catch((cause: Error) => {
+        throw new Error(
+          `${cause.message}\nRepeat it with: npm run simulate -- 1 ${seed} --${kind} --mixed --verbose`,
+          { cause },
+        )
+      })
+    })
+  })
 
   test.each(withMutantSeeds(seeds(5), 'scenes'))(
     'invariants 1, 5, 9 and 10 hold in the rare scenarios with seed %i',

@@ -1,7 +1,7 @@
 /**
  * Random histories: `npm run simulate -- [histories] [first seed] [--servers N | --sites |
- * --topologies | --lasting | --joins | --scenes] [--verbose] [--first]`. A failure names its seed,
- * and the seed repeats it.
+ * --topologies | --lasting | --joins | --scenes] [--mixed] [--verbose] [--first]`. A failure names
+ * its seed, and the seed repeats it.
  */
 import { AssertionError } from 'node:assert'
 import { setImmediate } from 'node:timers/promises'
@@ -24,6 +24,7 @@ const { positionals, values } = parseArgs({
     lasting: flag,
     joins: flag,
     scenes: flag,
+    mixed: flag,
     verbose: flag,
     first: flag,
     hash: flag,
@@ -42,6 +43,10 @@ const kinds = {
 const [, run = simulate] =
   Object.entries(kinds).find(([name]) => values[name as keyof typeof kinds]) ?? []
 
+if (values.mixed && !(values.lasting || values.joins || values.topologies)) {
+  throw new Error('--mixed needs --topologies, --lasting or --joins')
+}
+
 const onAction = (line: string): void => void (values.trace && process.stdout.write(line))
 const fingerprint = values.hash || values.trace ? new Fingerprint(onAction) : undefined
 
@@ -50,7 +55,7 @@ for (let seed = first; seed < first + histories && !(failed > 0 && values.first)
   // The event loop holds on to earlier clusters until it turns.
   await setImmediate()
 
-  const options = { size: Number(values.servers), isVerbose: values.verbose }
+  const options = { size: Number(values.servers), isMixed: values.mixed, isVerbose: values.verbose }
   await run(seed, options).catch((error: Error) => {
     failed += 1
     process.stdout.write(

@@ -2,15 +2,25 @@
  * Random histories in which empty servers of a branch join at once across a WAN link, after the
  * authors of some lasting values were removed. `npm run simulate -- --joins` runs them.
  */
-import type { VirtualLine, VirtualServer } from 'lampfield/testing'
+import type { VirtualLine } from 'lampfield/testing'
+import { VirtualServer } from '../../../src/testing/virtual-cluster.ts'
 import { cutOffSync } from '../../support/sync-faults.ts'
 import { RandomHistory } from './random-history.ts'
+import { describeSettings, type Choices, type HistoryOptions } from './settings.ts'
 
 const db = 'shared_db'
 
-/** Throws if invariant 12, 14 or 19 does not hold. */
-export async function simulateJoins(seed: number, { isVerbose = false } = {}): Promise<void> {
-  await new JoinHistory(seed, { isVerbose }).run()
+/** The settings of the branch. With the low limit, a server ignores the feeds of busy writers. */
+const choices: Choices = {
+  entriesMax: [100, 250_000],
+  heartbeatMs: [500, 1000, 3000],
+  channels: [[db], ['device_state', 'mwi', db]],
+  disklessShare: 0.3,
+}
+
+/** Throws if invariant 8, 12, 14 or 19 does not hold. */
+export async function simulateJoins(seed: number, options: HistoryOptions = {}): Promise<void> {
+  await new JoinHistory(seed, options).run()
 }
 
 class JoinHistory extends RandomHistory {
@@ -32,7 +42,11 @@ class JoinHistory extends RandomHistory {
     }
     await this.pass(this.pick([0, 5000]))
 
-    await this.#expectCompleteJoin(await this.#addBranch())
+    const { branch, line } = await this.#addBranch()
+    await this.#expectCompleteJoin(branch)
+
+    line.isOut = this.chance(0.5)
+    await this.#expectHandoffOrWarning()
   }
 
   async #write({ name, node }: VirtualServer): Promise<void> {
@@ -50,7 +64,7 @@ class JoinHistory extends RandomHistory {
   }
 
   /** The first server has the head office as its seed. The others may know only their LAN. */
-  async #addBranch(): Promise<VirtualServer[]> {
+  async #addBranch(): Promise<{ branch: VirtualServer[]; line: VirtualLine }> {
     const names = Array.from(
       { length: this.pick([1, 2, 3]) },
       (_, index) => `server${this.servers.length + index + 1}`,
@@ -60,19 +74,21 @@ class JoinHistory extends RandomHistory {
       kbitPerSecond: this.pick([128, 512, 10_000]),
       nat: this.chance(0.5),
     }
-    const line = this.hub.line(names, link)
+    const line = this.hub.line([...names, 'script'], link)
     this.log('== a branch joins', names, JSON.stringify(link))
 
     const branch: VirtualServer[] = []
     for (const name of names) {
       const seeds = branch.length === 0 || this.chance(0.5) ? ['server1'] : []
       const peers = this.chance(0.3) ? ['gone', ...seeds] : seeds
-      const [server] = await this.add(1, { ...this.#options, peers, log: this.logOf(name) })
+      const options = { ...this.#options, ...this.drawSettings(choices), peers }
+      this.log(name, describeSettings(options))
+      const [server] = await this.add(1, { ...options, log: this.logOf(name) })
       this.#watch(server!)
       if (this.chance(0.5)) this.#disturb(server!, line)
       branch.push(server!)
     }
-    return branch
+    return { branch, line }
   }
 
   #watch({ name, node }: VirtualServer): void {
@@ -116,6 +132,30 @@ class JoinHistory extends RandomHistory {
           this.fail(19, `${name} has joined with ${size} of ${this.#values.size} values`)
         }
       }
+    }
+  }
+
+  /** A script in the branch writes and stops. Unless it warns, a server has each of its values. */
+  async #expectHandoffOrWarning(): Promise<void> {
+    let hasWarned = false
+    const warn = (message: string, fields = {}): void => {
+      this.log('script', message)
+      if ('lostWrites' in fields) hasWarned = true
+    }
+    const log = { ...this.logOf('script'), warn }
+    const script = new VirtualServer(this, 'script', { ...this.#options, storage: undefined, log })
+    await script.start()
+    await this.pass(this.pick([100, 5000]))
+
+    const keys = Array.from({ length: this.pick([1, 300]) }, (_, number) => `script/${number}`)
+    for (const key of keys) await script.node.set(db, key, 'script')
+    await script.stop()
+    await this.pass(1000)
+
+    const running = this.servers.filter(({ node }) => node.status === 'running')
+    const lost = keys.filter((key) => running.every(({ node }) => node.get(db, key) === undefined))
+    if (lost.length > 0 && !hasWarned) {
+      this.fail(8, `a script lost ${lost.length} of ${keys.length} values without a warning`)
     }
   }
 }

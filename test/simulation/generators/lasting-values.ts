@@ -10,6 +10,15 @@ import { checkInternalState } from '../oracle/internal-state.ts'
 import { ids, LastingOracle, settleMs, type Host, type Write } from '../oracle/lasting.ts'
 import { partsOf } from '../oracle/server.ts'
 import { libraryOf, type Release } from '../../support/releases.ts'
+import {
+  describeSettings,
+  hasDisk,
+  settingsOf,
+  withLaterReleases,
+  type Choices,
+  type DrawSettings,
+  type HistoryOptions,
+} from './settings.ts'
 
 /** It is not on disk, so a restart loses what a node knows of it. */
 const notes = defineChannel({
@@ -19,18 +28,30 @@ const notes = defineChannel({
 })
 const dayMs = 86_400_000
 
+/** The oracle reads both channels on all servers, and allows for heartbeats of up to a second. */
+const choices: Choices = {
+  entriesMax: [100, 250_000],
+  heartbeatMs: [500, 1000],
+  channels: [
+    ['shared_db', notes],
+    [notes, 'mwi', 'shared_db', 'device_state'],
+  ],
+  disklessShare: 0.3,
+}
+
 /** Throws if invariant 1, 12, 13 or 16 does not hold. */
 export async function simulateLasting(
   seed: number,
-  { steps = 40, isVerbose = false } = {},
+  { steps = 40, ...options }: HistoryOptions & { readonly steps?: number } = {},
 ): Promise<void> {
-  await new History(new VirtualCluster({ seed }), isVerbose).run(steps)
+  await new History(seed, options).run(steps)
 }
 
 type Action = readonly [weight: number, (host: Host) => unknown]
 
 class History {
   readonly #cluster: VirtualCluster
+  readonly #drawSettings: DrawSettings
   readonly #isVerbose: boolean
   readonly #hosts: Host[] = []
   readonly #oracle: LastingOracle
@@ -60,11 +81,14 @@ class History {
     [1, (host) => this.#replaceAllBut(host)],
   ]
 
-  constructor(cluster: VirtualCluster, isVerbose: boolean) {
+  constructor(seed: number, options: HistoryOptions) {
+    const cluster = new VirtualCluster({ seed })
     this.#cluster = cluster
-    this.#isVerbose = isVerbose
-    this.#earlierRelease =
-      cluster.random() < 0.3 ? this.#pick(['0.4', '0.5', '0.6', '0.7'] as const) : undefined
+    this.#drawSettings = settingsOf(seed, options)
+    this.#isVerbose = options.isVerbose ?? false
+
+    const releases = withLaterReleases(['0.4', '0.5', '0.6', '0.7'], options)
+    this.#earlierRelease = cluster.random() < 0.3 ? this.#pick(releases) : undefined
     // A copy that release 0.4 has kept lacks its dot, so only the deletion itself defeats it.
     this.#deletionsMax = this.#earlierRelease === '0.4' ? 10_000 : this.#pick([0, 2, 10_000])
     const forgetsDeletions = this.#deletionsMax <= 2
@@ -108,10 +132,16 @@ class History {
     )
     for (const a of hasRelay ? names : []) for (const b of names) cluster.hub.firewall(a, b)
 
-    const servers = await cluster.add(names.length, {
-      channels: ['shared_db', notes],
-      deletionsMax,
-    })
+    const servers: VirtualServer[] = []
+    for (const name of names) {
+      const options = {
+        channels: ['shared_db', notes],
+        deletionsMax,
+        ...this.#drawSettings(choices),
+      }
+      this.#log(name, describeSettings(options))
+      servers.push(...(await cluster.add(1, options)))
+    }
     if (hasRelay) [this.#relay] = await cluster.add(1, { channels: ['device_state'], deletionsMax })
     this.#log(names.length, 'servers', hasRelay ? 'behind a relay' : '', 'remember', deletionsMax)
 
@@ -216,6 +246,8 @@ class History {
     else server.kill({ power: random() < 0.5 })
     await this.#cluster.pass(0)
     host.knows = new Set([...host.knows].filter(({ id }) => id.startsWith('shared_db')))
+
+    if (!hasDisk(server.options)) return this.#replaceDisk(host, undefined)
 
     const fate = this.#pick([
       'kept',

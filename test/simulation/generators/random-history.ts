@@ -3,17 +3,21 @@ import { AssertionError } from 'node:assert'
 import type { Log } from 'lampfield'
 import { VirtualCluster } from 'lampfield/testing'
 import { checkInternalState } from '../oracle/internal-state.ts'
+import { settingsOf, type DrawSettings, type HistoryOptions } from './settings.ts'
 
 /** A check of the internal state reads all entries of all nodes, so it cannot follow each step. */
 const internalCheckIntervalMs = 5000
 
 export class RandomHistory extends VirtualCluster {
-  readonly #isVerbose: boolean
+  readonly drawSettings: DrawSettings
   #checkedAt = 0
 
-  constructor(seed: number, { isVerbose = false } = {}) {
+  constructor(
+    seed: number,
+    readonly options: HistoryOptions = {},
+  ) {
     super({ seed })
-    this.#isVerbose = isVerbose
+    this.drawSettings = settingsOf(seed, options)
   }
 
   get now(): number {
@@ -37,7 +41,8 @@ export class RandomHistory extends VirtualCluster {
   }
 
   log(...what: readonly unknown[]): void {
-    if (this.#isVerbose) process.stdout.write(`${this.now.toFixed(1)} ${what.join(' ')}\n`)
+    if (this.options.isVerbose === true)
+      process.stdout.write(`${this.now.toFixed(1)} ${what.join(' ')}\n`)
   }
 
   /** The log of a node, for `--verbose`. */

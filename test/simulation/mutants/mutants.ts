@@ -207,6 +207,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 22,
       find: 'Math.max(this.#confirmedMax, count)',
       replace: 'count',
+      seed: 4,
     },
     {
       name: 'the index of dots keeps a writer that has no value left',

@@ -4,6 +4,7 @@
  */
 import { every } from '../../../../src/cluster/environment.ts'
 import { RandomHistory, type Violation } from '../random-history.ts'
+import { hasDisk, type HistoryOptions } from '../settings.ts'
 import { runFaults } from './faults.ts'
 import type { Host } from './host.ts'
 import { Topology } from './topology.ts'
@@ -18,8 +19,8 @@ const healMs = 150_000
 const calmMs = 12_000
 
 /** Throws if invariant 1, 5, 8, 10, 14, 15, 20 or 21 does not hold. */
-export async function simulateTopology(seed: number, { isVerbose = false } = {}): Promise<void> {
-  const history = new TopologyHistory(seed, { isVerbose })
+export async function simulateTopology(seed: number, options: HistoryOptions = {}): Promise<void> {
+  const history = new TopologyHistory(seed, options)
   history.hub.isForwarding = seed % 10 !== 0
   await history.run()
 }
@@ -51,7 +52,7 @@ class TopologyHistory extends RandomHistory {
       .find((host) => host !== victim && host !== staller)
     await this.#expectDropAfterPowerFailure(victim, staller, restarter)
     if (restarter !== undefined) await this.#expectCompleteJoin(restarter)
-    await this.#expectAlarmUntilForgotten(victim)
+    await this.#expectAlarmUntilForgotten(victim, restarter)
   }
 
   /** The link of a site can come up last. */
@@ -201,8 +202,12 @@ class TopologyHistory extends RandomHistory {
     await this.pass(5000)
   }
 
-  async #expectAlarmUntilForgotten(victim: Host): Promise<void> {
-    const { hosts, current } = this.#topology
+  async #expectAlarmUntilForgotten(victim: Host, restarter?: Host): Promise<void> {
+    const { hosts } = this.#topology
+    // Without a disk, a restarted node does not remember that the victim existed.
+    const current = this.#topology.current.filter(
+      (host) => host !== restarter || hasDisk(host.server.options),
+    )
     if (hosts.length > 12 || victim.partner !== undefined || victim.release !== undefined) return
 
     const expectAlarm = async (isExpected: boolean): Promise<void> => {

@@ -1,8 +1,9 @@
 /** One server of a random topology, and what can happen to it. */
-import type { Node } from 'lampfield'
+import type { Node, NodeOptions } from 'lampfield'
 import type { VirtualLine } from 'lampfield/testing'
 import { VirtualServer } from '../../../../src/testing/virtual-cluster.ts'
 import type { RandomHistory } from '../random-history.ts'
+import { hasDisk } from '../settings.ts'
 import type { Release } from '../../../support/releases.ts'
 
 /** Ends a fault. */
@@ -38,9 +39,18 @@ export class Host {
   readonly openAlarms = new Set<string>()
   readonly #history: RandomHistory
 
-  constructor(history: RandomHistory, { name, entityId, peers, line, parent }: Place) {
+  constructor(
+    history: RandomHistory,
+    { name, entityId, peers, line, parent }: Place,
+    settings: NodeOptions,
+  ) {
     this.#history = history
-    this.server = new VirtualServer(history, name, { entityId, peers, log: history.logOf(name) })
+    this.server = new VirtualServer(history, name, {
+      ...settings,
+      entityId,
+      peers,
+      log: history.logOf(name),
+    })
     this.name = name
     this.entity = entityId
     this.line = line
@@ -72,6 +82,8 @@ export class Host {
   }
 
   async start(): Promise<void> {
+    if (!hasDisk(this.server.options)) this.loseDisk()
+
     const prepare = async (): Promise<void> => {
       if (this.isStandby) this.node.standBy(true)
       await this.#publishLamp()
@@ -101,9 +113,11 @@ export class Host {
     if (this.state !== 'down') this.#history.hub.host(this.name).run(() => void this.#publishLamp())
   }
 
-  /** Changes its lamp and a lasting value. */
+  /** Changes its lamp, and a lasting value if it has the channel. */
   work(): void {
     this.changeLamp()
+    if (this.server.options.channels?.length === 1) return
+
     const newMessages = Math.floor(100 * this.#history.random())
     void this.node.set('mwi', `${this.name}@default`, { newMessages, oldMessages: 0 })
   }

@@ -1,11 +1,25 @@
 /** A random connected graph of 2 to 40 servers: sites, NAT, firewalls, pairs, earlier releases. */
+import type { NodeOptions } from 'lampfield'
 import { entityIdOf, type VirtualLine } from 'lampfield/testing'
 import type { RandomHistory } from '../random-history.ts'
 import { libraryOf, type Release } from '../../../support/releases.ts'
+import { describeSettings, withLaterReleases, type Choices } from '../settings.ts'
 import { Host } from './host.ts'
 
 /** No server is further from the first one, so the graph has at most the stated diameter. */
 const depthMax = 3
+
+/** Each server has room for the lamps and mailboxes of 40 servers. */
+const choices: Choices = {
+  entriesMax: [200, 250_000],
+  heartbeatMs: [700, 1000, 2000],
+  channels: [
+    ['device_state', 'mwi'],
+    ['device_state', { channel: 'mwi', subscribe: false }],
+    ['device_state'],
+  ],
+  disklessShare: 0.25,
+}
 
 export class Topology {
   readonly hosts: Host[] = []
@@ -87,11 +101,21 @@ export class Topology {
       const entityId = partner?.entity ?? entityIdOf(this.hosts.length + 1)
       history.log(name, 'parent', parent?.name, 'peers', peers, 'partner', partner?.name)
 
-      const host = new Host(history, { name, entityId, peers, line, parent })
+      const settings = this.#drawSettings()
+      history.log(name, describeSettings(settings))
+
+      const host = new Host(history, { name, entityId, peers, line, parent }, settings)
       if (partner !== undefined) pair(partner, host)
       this.hosts.push(host)
       history.servers.push(host.server)
     }
+  }
+
+  /** Different heartbeats raise an alarm, so all servers get the heartbeat of the first one. */
+  #drawSettings(): NodeOptions {
+    const settings = this.#history.drawSettings(choices)
+    const heartbeatMs = this.hosts[0]?.server.options.heartbeatMs
+    return heartbeatMs === undefined ? settings : { ...settings, heartbeatMs }
   }
 
   #drawLink(names: readonly string[]): { line: VirtualLine; uplink: Host } {
@@ -131,7 +155,7 @@ export class Topology {
 
     for (const host of this.leaves) {
       if (host.partner !== undefined || !history.chance(0.3)) continue
-      host.release = history.pick(releases)
+      host.release = history.pick(withLaterReleases(releases, history.options))
       host.server.release = await libraryOf(host.release)
       history.log(host.name, 'has release', host.release)
     }
