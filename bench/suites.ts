@@ -79,6 +79,7 @@ interface Publication {
 export const publishedSuites: Readonly<Record<string, Publication>> = {
   headline: { products: ['Lampfield daemon', 'corosync'] },
   asterisk: {},
+  recovery: {},
   real: { hasPlot: true },
   healing: { hasPlot: true },
   discovery: {},

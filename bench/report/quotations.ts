@@ -1,6 +1,7 @@
 /** The figures that other pages quote. They are read from the published tables, and so agree. */
+import { limitMs } from '../suites/recovery.ts'
 import { readSection } from './sections.ts'
-import { format, type Summary } from './statistics.ts'
+import { format, formatUpTo, type Summary } from './statistics.ts'
 import { readSummary } from './table.ts'
 
 /** A table was published with other sizes or products than a quotation needs. */
@@ -8,39 +9,40 @@ export class MissingFigureError extends Error {}
 
 /** The content of the section `<!-- bench -->` of each page. */
 export const quotations: Readonly<Record<string, (tables: string) => string>> = {
-  'README.md': headlineOf,
+  'README.md': recoveryOf,
   'bench/README.md': findingsOf,
   'src/manual/limits.md': extrapolationOf,
 }
 
 const daemon = 'Lampfield daemon'
 
-function headlineOf(tables: string): string {
-  const change = (row: string): Summary => figureOf(tables, 'headline', row, 'single change (ms)')
-  const healing = columnOf(tables, 'headline', 'after a partition (ms)')
-  const crash = columnOf(tables, 'headline', 'after a crash (ms)')
-  const lamp = columnOf(tables, 'asterisk', 'single change (ms)')
-  const memory = columnOf(tables, 'memory', 'resident (MB)')
-  const nodeVersion = readSection(tables, 'memory')?.match(/Node\sv(\d+)/)?.[1]
+function recoveryOf(tables: string): string {
+  const rows = ['Lampfield', 'SIP publication', 'res_corosync']
+  const columns = ['a change', 'Asterisk crashes', 'power loss', 'a partition heals', 'a restart']
+  const cellsOf = (row: string): string[] =>
+    columns.map((column) => describeTime(figureOf(tables, 'recovery', row, `${column} (ms)`)))
 
-  return [
-    `Three daemons on one machine converge ${format(change(daemon).median)} ms after a change`,
-    `(${compareTimes(change(daemon), change('corosync'))} corosync, at ${format(change('corosync').median)} ms),`,
-    `${healing(daemon)} ms after a network partition heals, and ${crash(daemon)} ms after a crash.`,
-    `A BLF state takes ${lamp('through Lampfield')} ms from one Asterisk to another,`,
-    `against ${lamp('Asterisk directly')} ms by direct SIP publication.`,
-    `An idle daemon uses ${memory('idle')} MB with Node.js ${nodeVersion}.`,
-  ].join(' ')
+  const table = tableOf(
+    ['', ...columns],
+    rows.map((row) => [row, ...cellsOf(row)]),
+  )
+  const version = readSection(tables, 'recovery')?.match(/ran\s(Asterisk\s[\d.]*\d)/)?.[1]
+  return `How long a lamp on the other server stays wrong, as the median on two real servers with ${version}:\n\n${table}`
 }
 
-/** Times whose spreads overlap can change places in the next run. */
-export function compareTimes(own: Summary, other: Summary): string {
-  if (own.high < other.low) return 'faster than'
-  if (own.low > other.high) return 'slower than'
-  return 'about as fast as'
+/** A median alone would hide that some repetitions never recovered. */
+export function describeTime({ median, high }: Summary): string {
+  const overLimit = formatUpTo(Infinity, limitMs)
+  if (median === Infinity) return overLimit
+
+  const time = median < 1000 ? `${format(median)} ms` : `${format(median / 1000)} s`
+  return high === Infinity ? `${time}, at times ${overLimit}` : time
 }
 
 function findingsOf(tables: string): string {
+  const change = columnOf(tables, 'headline', 'single change (ms)')
+  const memory = columnOf(tables, 'memory', 'resident (MB)')
+  const nodeVersion = readSection(tables, 'memory')?.match(/Node\sv(\d+)/)?.[1]
   const dropped = columnOf(tables, 'headline', 'silent host detected (ms)')
   const found = columnOf(tables, 'discovery', 'it has found all others (ms)')
   const received = columnOf(tables, 'convergence', 'received by each node (kB)')
@@ -48,10 +50,12 @@ function findingsOf(tables: string): string {
   const rate = columnOf(tables, 'versus', '20,000 at once (changes/s)')
 
   return [
+    `- [Convergence](measurements.md#convergence): three daemons converge ${change(daemon)} ms after a change, and corosync after ${change('corosync')} ms.`,
     `- [Failure detection](measurements.md#convergence): the states of a silent host are dropped after ${dropped(daemon)} ms. corosync reports it after ${dropped('corosync')} ms.`,
     `- [Discovery](measurements.md#discovery): a node has found 7 others by mDNS ${found('8 nodes')} ms after its start.`,
     `- [Traffic](measurements.md#traffic): when all nodes write at once, each receives ${received('10 nodes')} kB among 10 simulated nodes, and ${received('100 nodes')} kB among 100.`,
     `- [Idle CPU](measurements.md#compared-with-other-products): one of three daemons uses ${idle(daemon)} % of a core, corosync ${idle('corosync')} %, and Serf ${idle('Serf')} %.`,
+    `- [Memory](measurements.md#memory): an idle daemon uses ${memory('idle')} MB with Node.js ${nodeVersion}.`,
     `- [Throughput](measurements.md#compared-with-other-products): the library replicates ${rate('Lampfield')} changes a second. corosync delivers ${rate('corosync')}, or ${rate('corosync, many changes in a message')} with batching.`,
   ].join('\n')
 }
@@ -71,14 +75,17 @@ function extrapolationOf(tables: string): string {
     'CPU time for the handshakes after a start (s)': pairMs / 2 / 1000,
   }
   const sizes = [50, 100, 200]
-  const lines = [
+  return tableOf(
     ['cost of one node, extrapolated', ...sizes.map((nodes) => `${format(nodes)} nodes`)],
-    ['---', ...sizes.map(() => '---')],
-    ...Object.entries(costsPerMember).map(([name, cost]) => [
+    Object.entries(costsPerMember).map(([name, cost]) => [
       name,
       ...sizes.map((nodes) => format(nodes * cost)),
     ]),
-  ]
+  )
+}
+
+function tableOf(head: readonly string[], body: readonly (readonly string[])[]): string {
+  const lines = [head, head.map(() => '---'), ...body]
   return lines.map((cells) => `| ${cells.join(' | ')} |`).join('\n')
 }
 

@@ -17,7 +17,7 @@ import { now, repeatUntil } from '../harness/time.ts'
 
 /** Each repetition has its own pair of servers, so that no fault inherits an earlier one's damage. */
 const repetitions = 5
-const limitMs = 30_000
+export const limitMs = 30_000
 /** Longer than all timeouts of the mechanisms. The longest is SIP's, which retransmits for 32 s. */
 const partitionMs = 40_000
 const devicesPerServer = 20

@@ -7,7 +7,7 @@ import { publishedSuites } from '../../bench/suites.ts'
 import { differencesOf } from '../../bench/suites/healing.ts'
 import { plotOf } from '../../bench/report/plots.ts'
 import { tablesFile, withResult } from '../../bench/report/publish.ts'
-import { compareTimes, quotations } from '../../bench/report/quotations.ts'
+import { describeTime, quotations } from '../../bench/report/quotations.ts'
 import { Result } from '../../bench/report/result.ts'
 import { readSummary } from '../../bench/report/table.ts'
 import { readSection } from '../../bench/report/sections.ts'
@@ -173,13 +173,12 @@ describe('the published tables', () => {
   })
 
   test.each([
-    [1, 'faster than'],
-    [3, 'about as fast as'],
-    [5, 'about as fast as'],
-    [6, 'slower than'],
-  ])('call %d ms "%s" a spread of 3 to 5 ms', (ms, words) => {
-    const own = { low: ms, median: ms, high: ms }
-    expect(compareTimes(own, { low: 3, median: 4, high: 5 })).toBe(words)
+    [6.2, 9, '6.2 ms'],
+    [2800, 3000, '2.8 s'],
+    [2800, Infinity, '2.8 s, at times over 30 s'],
+    [Infinity, Infinity, 'over 30 s'],
+  ])('are quoted with a median of %d ms and a maximum of %d ms as "%s"', (median, high, words) => {
+    expect(describeTime({ low: 1, median, high })).toBe(words)
   })
 
   test('are exactly those that --readme measures', () => {
