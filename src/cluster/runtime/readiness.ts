@@ -40,7 +40,7 @@ export interface ReadinessParts {
   readonly memberlist: Memberlist
   readonly detector: Pick<FailureDetector, 'distanceOf'>
   readonly replica: Pick<Replica, 'isSwitching'>
-  readonly seeds: Pick<Seeds, 'isConnecting' | 'isInFirstDial'>
+  readonly seeds: Pick<Seeds, 'all' | 'isConnecting' | 'isInFirstDial'>
   readonly diagnosis: Pick<Diagnosis, 'stalled'>
   readonly client: Pick<SyncClient, 'firstSyncAt' | 'syncedWith'>
   readonly scheduler: Pick<SyncScheduler, 'isSyncing' | 'request' | 'requestNow'>
@@ -157,7 +157,6 @@ export class Readiness {
   #facts(...ignoredPeers: readonly string[]): JoinFacts<MemberSource> {
     const { memberlist, replica, client, scheduler, store, clock } = this.parts
     const now = clock.now()
-    const deadline = Math.max(this.#startedAt, client.firstSyncAt ?? 0) + limits.aloneMs
 
     const feeds = memberlist.all().map(({ feed }) => feed)
     const known = new Set(
@@ -174,8 +173,21 @@ export class Readiness {
       ),
       isSyncing: scheduler.isSyncing,
       isApplying: replica.isSwitching,
-      isPastDeadline: now >= deadline,
+      isPastDeadline: now >= this.#searchDeadline(),
     }
+  }
+
+  /**
+   * A restarted node that knows of other servers searches for longer. Its network can come up late,
+   * and it would present the values of its last run as current.
+   */
+  #searchDeadline(): number {
+    const { memberlist, seeds, client, store } = this.parts
+    const { firstSyncAt } = client
+    if (firstSyncAt !== undefined) return Math.max(this.#startedAt, firstSyncAt) + limits.aloneMs
+
+    const knowsOthers = seeds.all.some(({ peer }) => peer !== memberlist.self.peer)
+    return this.#startedAt + (store.isRestored && knowsOthers ? handshakeMs : limits.aloneMs)
   }
 
   #seedProgress(ignoredPeers: readonly string[]): JoinFacts['seeds'] {

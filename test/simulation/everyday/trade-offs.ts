@@ -9,4 +9,11 @@ interface TradeOff {
   readonly reason: string
 }
 
-export const tradeOffs: readonly TradeOff[] = []
+export const tradeOffs: readonly TradeOff[] = [
+  {
+    cases: /^late-network (lan|subnets) /,
+    measure: 'readyMs',
+    upTo: 6000,
+    reason: 'A restarted server waits for its network, and is no longer ready with stale values.',
+  },
+]

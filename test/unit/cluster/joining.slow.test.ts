@@ -144,6 +144,20 @@ describe('invariant 19: a server that restarts with its disk', () => {
     expect(branch.node.get(db, 'site/mode')).toBe('holiday')
   })
 
+  test('waits for a switch port that comes up 4 s later, without configured peers', async () => {
+    const cluster = await startOffice()
+    const [server] = await cluster.add(1, { channels })
+    await cluster.pass(5000)
+    await server!.stop()
+    await cluster.servers[0]!.node.set(db, 'site/mode', 'holiday')
+
+    cluster.hub.partition([server!.name])
+    cluster.clock.after(4000, () => cluster.hub.heal())
+    await server!.start()
+    await cluster.waitFor(() => server!.node.readiness.isReadable)
+    expect(server!.node.get(db, 'site/mode')).toBe('holiday')
+  })
+
   test('waits for a handshake on a WAN link that is delayed by 2 s', async () => {
     const { cluster, line, branch } = await stopBranch()
     line.isOut = false
