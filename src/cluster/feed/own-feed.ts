@@ -167,8 +167,9 @@ export class OwnFeed extends Feed {
 
     const { head } = this
     const hasContinued = this.continuedAfter > 0 && (head?.length ?? 0) < this.current.start
-    if (head !== undefined && !hasContinued && !this.matches(head))
+    if (head !== undefined && !hasContinued && !this.matches(head)) {
       yield 'the head does not match the segments'
+    }
     if (head !== undefined && head.heartbeat < this.continuedAfter) {
       yield `the heartbeat is ${head.heartbeat}, and others have seen ${this.continuedAfter}`
     }

@@ -41,8 +41,9 @@ export class RandomHistory extends VirtualCluster {
   }
 
   log(...what: readonly unknown[]): void {
-    if (this.options.isVerbose === true)
+    if (this.options.isVerbose === true) {
       process.stdout.write(`${this.now.toFixed(1)} ${what.join(' ')}\n`)
+    }
   }
 
   /** The log of a node, for `--verbose`. */

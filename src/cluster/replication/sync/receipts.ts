@@ -63,8 +63,9 @@ export class Receipts {
 
     for (const member of members) {
       const count = this.#confirmedCounts.get(member) ?? 0
-      if (count > max)
+      if (count > max) {
         yield `${member.peer} has confirmed ${count} writes, and the maximum is ${max}`
+      }
     }
   }
 }
