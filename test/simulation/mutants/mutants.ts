@@ -203,11 +203,10 @@ export const faults: Record<Kind, readonly Fault[]> = {
       replace: 'member.description = description',
     },
     {
-      name: 'a late acknowledgement lowers the number of confirmed writes',
+      name: 'only the first acknowledgement raises the number of confirmed writes',
       invariant: 22,
       find: 'Math.max(this.#confirmedMax, count)',
-      replace: 'count',
-      seed: 4,
+      replace: 'this.#confirmedMax || count',
     },
     {
       name: 'the index of dots keeps a writer that has no value left',
