@@ -5,7 +5,7 @@ import { ifNotFound } from '../../control/client/fallbacks.ts'
 import type { Check, NodeInfo } from '../../control/schemas.ts'
 import { conditionKinds, sentencesOf, type Condition } from '../../model/condition.ts'
 import { wholeNumber } from '../configuration/settings.ts'
-import { problemLine } from '../severity.ts'
+import { problemLine, severityOf } from '../severity.ts'
 import { paint, table, type Output } from '../terminal.ts'
 import { query, type Call, type Command } from '../command.ts'
 
@@ -126,7 +126,7 @@ async function runCheck(call: Call<{ readonly others?: string }>): Promise<Check
     agreed: report.agreed && faults.length === 0,
     alarms: [...new Set([...report.alarms, ...faults])],
   }
-  return { ...check, conditions: node.conditions ?? [], toJSON: () => check }
+  return { ...check, conditions: [...(node.conditions ?? []), ...setup], toJSON: () => check }
 }
 
 /** A live server behind a relay cannot be compared, but counts because its states arrive. */
@@ -153,7 +153,12 @@ function checkText(result: CheckResult, output: Output): string {
     ]),
     // A check passes only if its one alarm is that this server may be the only one.
     ...alarms.map((alarm) => (agreed ? `note: ${alarm}` : problemLine(output, alarm, conditions))),
-    ...notes.map((note) => `note: ${note}`),
+    // Maintenance is among the notes, because it does not fail a check.
+    ...notes.map((note) =>
+      severityOf(note, conditions) === 'maintenance'
+        ? problemLine(output, note, conditions)
+        : `note: ${note}`,
+    ),
     conclusionOf(result),
   ].join('\n')
 }

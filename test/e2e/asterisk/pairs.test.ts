@@ -236,7 +236,7 @@ exten => s,1,Set(LOCAL(phones)=\${DB(AMPUSER/\${CALLERID(num)}/device)})
     await b.run('cp /var/tmp/lampfield /usr/local/bin/; systemctl restart lampfield')
     await expect
       .poll(() => b.run('lampfield check || true'))
-      .toMatch(/note: "lampfield asterisk setup" must run again.*\nall agree$/)
+      .toMatch(/maintenance: "lampfield asterisk setup" must run again.*\nall agree$/)
     await follows()
     expect(await includes()).toBe('#include')
     await b.run('lampfield asterisk setup --yes')

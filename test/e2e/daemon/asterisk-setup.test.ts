@@ -273,6 +273,8 @@ describe('status beside res_corosync', () => {
         expect.objectContaining({ kind: 'corosync', severity: 'maintenance' }),
       ]),
     })
+    const { out } = await cli(['check', '--data-dir', at('data')])
+    expect(out).toMatch(/^maintenance: .*res_corosync/m)
 
     writeFileSync(at('console/corosync show config'), 'No such command\n')
     await expect.poll(status).toMatchObject({ healthy: true })

@@ -70,6 +70,21 @@ describe('check', () => {
     })
   })
 
+  test('does not count a restarting server for --others', async () => {
+    await using pbx2 = await ServedNode.start('pbx2')
+    await using pbx1 = await ServedNode.start('pbx1', [pbx2])
+    await pbx1.node.settled()
+    await pbx1.node.stop({ returnMs: 60_000 })
+    await until(() =>
+      pbx2.node.members().every(({ name, connected }) => name !== 'pbx1' || !connected),
+    )
+
+    expect(await ask(pbx2.directory, 'check --others 1')).toMatchObject({
+      code: 1,
+      out: expect.stringMatching(/restarting as planned[^]*1 other servers should agree, 0 did/),
+    })
+  })
+
   test('does not call a server that has left unknown', async () => {
     await using pbx2 = await ServedNode.start('pbx2')
     await using pbx1 = await ServedNode.start('pbx1', [pbx2])
@@ -119,6 +134,15 @@ describe('the severity of a condition', () => {
     const { code, out } = await ask(served.directory, 'status')
     expect(out.split('\n\n')[1]).toBe(`${lines}\n`)
     expect(code).toBe(1)
+  })
+
+  test('is printed by check for maintenance, which does not fail it', async () => {
+    await using served = await nodeWith(maintenance)
+
+    expect(await ask(served.directory, 'check')).toMatchObject({
+      code: 0,
+      out: expect.stringMatching(/^maintenance: It is old\.\nno other server is known\n$/m),
+    })
   })
 
   test('is printed by check and at the end of the setup', async () => {
