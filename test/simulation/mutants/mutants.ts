@@ -392,7 +392,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 12,
       find: 'registers.hasRetired(stamp)',
       replace: 'false',
-      seed: 19,
+      seed: 86,
     },
     {
       name: 'a sync with another new server makes a node ready',
