@@ -167,10 +167,14 @@ function advanceWhilePending(clock: VirtualClock, call: Promise<void>): Promise<
 /** `stop` and `drain` wait for other nodes. This lets a test await them without `letRun`. */
 function makeAwaitable(node: Node, network: VirtualNetwork): void {
   const { clock } = network.lan
-  const stop = node.stop.bind(node)
-  const drain = node.drain.bind(node)
 
-  node.drain = () => advanceWhilePending(clock, drain())
+  // Releases before 0.7, which compatibility tests run here, have no `drain`.
+  if (typeof node.drain === 'function') {
+    const drain = node.drain.bind(node)
+    node.drain = () => advanceWhilePending(clock, drain())
+  }
+
+  const stop = node.stop.bind(node)
   node.stop = (options) => {
     // Without timers, a node would wait for acknowledgements for ever.
     const given = typeof options === 'object' ? options : {}
