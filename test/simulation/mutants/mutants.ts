@@ -329,7 +329,7 @@ export const faults: Record<Kind, readonly Fault[]> = {
       invariant: 12,
       find: "loser.kind === 'deletion' || isCopy(loser, winner)",
       replace: 'true',
-      seed: 54,
+      seed: 2,
     },
     {
       name: 'a new write can be older than a forgotten deletion',
