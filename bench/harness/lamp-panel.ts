@@ -34,24 +34,27 @@ export class LampPanel {
       const timer = setTimeout(finish, limitMs, Infinity)
 
       this.#onChange = () => {
-        if ([...expected].every(([name, isOn]) => this.#lamps.get(name) === isOn)) finish(now())
+        if (this.wrongLamps(expected).length === 0) finish(now())
       }
       this.#onChange()
     })
   }
 
-  #record({ Event, ActionID, Device = '', State, Mailbox = '', New }: ManagerMessage): void {
+  /** The names of the lamps that differ from what is expected. */
+  wrongLamps(expected: Lamps): string[] {
+    return [...expected].filter(([name, isOn]) => this.#isOn(name) !== isOn).map(([name]) => name)
+  }
+
+  /**
+   * Asterisk cannot list its cached mailboxes, so the MWI device stands in until the first event of
+   * a mailbox. After that the device is ignored, because other servers can publish it too.
+   */
+  #isOn(name: string): boolean | undefined {
+    return this.#lamps.get(name) ?? this.#lamps.get(`MWI:${name}`)
+  }
+
+  #record({ Event, Device = '', State, Mailbox = '', New }: ManagerMessage): void {
     if (Event === 'MessageWaiting') this.#lamps.set(Mailbox, Number(New) > 0)
-    if (Event !== 'DeviceStateChange') return
-
-    this.#lamps.set(Device, State === 'INUSE')
-
-    // Asterisk cannot list its cached mailboxes, so their MWI devices give the initial state. Later
-    // events of these devices are ignored, because other servers can publish them too.
-    const mailbox = /^MWI:(.+)/.exec(Device)?.[1]
-    const isListed = ActionID !== undefined
-    if (mailbox !== undefined && isListed && !this.#lamps.has(mailbox)) {
-      this.#lamps.set(mailbox, State === 'INUSE')
-    }
+    if (Event === 'DeviceStateChange') this.#lamps.set(Device, State === 'INUSE')
   }
 }

@@ -225,7 +225,8 @@ async function timeUntilShown({ panel }: Side, lamps: Lamps): Promise<number> {
 async function expectShown({ server, panel }: Side, lamps: Lamps): Promise<number> {
   const shownAt = await panel.untilShown(lamps, limitMs)
   if (shownAt === Infinity) {
-    throw new MeasurementError(`the lamps of ${server.name} were wrong before a fault`)
+    const names = panel.wrongLamps(lamps).join(', ')
+    throw new MeasurementError(`${server.name} showed wrong lamps before a fault: ${names}`)
   }
   return shownAt
 }

@@ -44,13 +44,6 @@ export async function startCorosync(servers: readonly PbxServer[]): Promise<void
   }
 }
 
-/** Stops the daemon as `systemctl stop corosync` does. Asterisk keeps running. */
-export async function stopCorosync(server: PbxServer): Promise<void> {
-  await server.run(
-    'pid=$(cat /run/corosync.pid); kill "$pid"; while kill -0 "$pid"; do sleep 0.02; done',
-  )
-}
-
 /** Resolves when the daemon has all servers as members. */
 async function startDaemon(server: PbxServer, servers: readonly PbxServer[]): Promise<void> {
   // A server shares /dev with this machine, where a killed daemon would leave its shared memory.
