@@ -147,41 +147,43 @@ async function awaitRealWork<Result>(promise: Promise<Result>): Promise<Result> 
  * Advances the clock while a call is pending, unless the test does so itself. A test that advances
  * the clock never yields to the event loop, so the clock stands still between two turns only if
  * nothing drives it.
+ *
+ * A node that is killed or suspended cannot finish the call, so the promise resolves without it.
  */
-function advanceWhilePending(clock: VirtualClock, call: Promise<void>): Promise<void> {
+function advanceWhilePending(network: VirtualNetwork, call: Promise<void>): Promise<void> {
+  const { clock } = network.lan
   let isPending = true
+
   const advance = async (): Promise<void> => {
     const endMs = clock.now() + callMaxMs
     while (clock.now() < endMs) {
       const beforeMs = clock.now()
       await setImmediate()
-      if (!isPending) return
+      if (!isPending || !network.runsTimers) return
       if (clock.now() === beforeMs) await clock.advance(1)
     }
+    await call
   }
 
-  void advance()
-  return call.finally(() => (isPending = false))
+  return Promise.race([call.finally(() => (isPending = false)), advance()])
 }
 
 /** `stop` and `drain` wait for other nodes. This lets a test await them without `letRun`. */
 function makeAwaitable(node: Node, network: VirtualNetwork): void {
-  const { clock } = network.lan
-
   // Releases before 0.7, which compatibility tests run here, have no `drain`.
   if (typeof node.drain === 'function') {
     const drain = node.drain.bind(node)
-    node.drain = () => advanceWhilePending(clock, drain())
+    node.drain = () => advanceWhilePending(network, drain())
   }
 
   const stop = node.stop.bind(node)
   node.stop = (options) => {
+    if (network.runsTimers || node.status === 'stopping') {
+      return advanceWhilePending(network, stop(options))
+    }
+
     // Without timers, a node would wait for acknowledgements for ever.
-    const given = typeof options === 'object' ? options : {}
-    return advanceWhilePending(
-      clock,
-      stop(network.runsTimers ? options : { handOverMs: 0, ...given }),
-    )
+    return stop({ handOverMs: 0, ...(typeof options === 'object' ? options : {}) })
   }
 }
 

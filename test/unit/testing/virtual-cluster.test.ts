@@ -1,7 +1,7 @@
 /** The waits of `lampfield/testing` give a test the right verdict. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { VirtualCluster } from 'lampfield/testing'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 
 async function startWriter() {
   const cluster = new VirtualCluster({ seed: 1 })
@@ -39,6 +39,39 @@ describe('a call without letRun', () => {
 
     await writer.node.stop()
     expect(writer.node.status).toBe('stopped')
+  })
+
+  test.for([
+    ['stop', 'killed'],
+    ['stop', 'suspended'],
+    ['drain', 'killed'],
+    ['drain', 'suspended'],
+  ] as const)('%s resolves if the node is %s during the call', async ([method, state]) => {
+    const { cluster, writer } = await startWriter()
+    const writeBatch = async (value: string): Promise<void> => {
+      for (let number = 0; number < 200; number += 1) {
+        void writer.node.set('shared_db', `cidname/${number}`, value)
+      }
+      await writer.node[method]()
+    }
+    // A drain waits for the ping that the previous one has sent.
+    if (method === 'drain') await writeBatch('Ann')
+
+    const call = writeBatch('Bob')
+    if (state === 'killed') writer.kill()
+    else cluster.hub.pause(writer.name)
+
+    await expect(call).resolves.toBeUndefined()
+    await expect(writer.node.stop()).resolves.toBeUndefined()
+  })
+
+  test('stop finishes with fake timers', async () => {
+    const { writer, reader } = await startWriter()
+    vi.useFakeTimers()
+    onTestFinished(() => void vi.useRealTimers())
+
+    await writer.node.stop()
+    expect(reader.node.get('shared_db', 'site/mode')).toBe('night')
   })
 })
 
