@@ -82,8 +82,11 @@ export class Seeds {
   isInFirstDial(neighbours: readonly string[]): boolean {
     const isOpening = ({ address, peer, failures, addedAt, opensUntil }: Seed): boolean => {
       if (peer !== undefined) return !neighbours.includes(peer) && this.clock.now() < opensUntil
-      const isFirst = failures === 0 && this.clock.now() < addedAt + handshakeMs
-      return isFirst || this.dials.expectsHandshake(address, handshakeMs)
+      if (failures > 0) return this.dials.expectsHandshake(address, handshakeMs)
+
+      // A first dial can wait for a free slot. Its time counts from when the seed was added, or a
+      // frozen server at the end of a long list would delay the start by that wait.
+      return this.clock.now() < addedAt + handshakeMs || this.dials.expectsHandshake(address, 0)
     }
     const isNew = ({ givenAt }: Name): boolean => this.clock.now() < givenAt + answerMs
     return this.#unresolved().some(isNew) || this.#hasConfigured(isOpening)
